@@ -173,7 +173,7 @@ impl Journal {
         done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
     ) -> Result<Vec<Position>, AppendError> {
         let shared = &self.handle.shared;
-        let limit = shared.options.segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
+        let limit = self.most_payload_bytes();
         let mut entries = Vec::with_capacity(records.len());
         for record in records {
             let bytes = record.payload.len() as u64;
@@ -356,6 +356,12 @@ impl Journal {
     #[must_use]
     pub fn room(&self) -> Option<u64> {
         self.handle.shared.spares.room()
+    }
+
+    /// The most bytes of a record's payload: it must fit into one segment.
+    #[must_use]
+    pub fn most_payload_bytes(&self) -> u64 {
+        self.handle.shared.options.segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES
     }
 
     /// The disk says that there is no room for another segment. Once this one is full, every append waits, also those that would

@@ -19,6 +19,8 @@ const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 /// A command of which only what the machine needs is left.
 const DISTILLED: u8 = 3;
+/// Bytes of an entry in front of its command: term, kind and time.
+pub(crate) const COMMAND_HEAD_BYTES: u64 = 8 + 1 + 8;
 
 pub(crate) fn put_vote(out: &mut impl Write, value: &Vote) {
     out.write_u64(value.leader_id.term);

@@ -138,6 +138,14 @@ pub enum ProposeError {
     /// The group has stopped.
     #[error("this replica has stopped: {0}")]
     Stopped(String),
+    /// It does not fit into a segment of the journal. It has no effect, and to propose it again does not help.
+    #[error("a command of {bytes} bytes is larger than the {most} that the journal takes")]
+    TooLarge {
+        /// Bytes of the command.
+        bytes: usize,
+        /// [`Group::most_command_bytes`].
+        most: usize,
+    },
 }
 
 /// Why the members of a group were not changed.
@@ -377,13 +385,25 @@ impl<M: Machine> Group<M> {
         clock.time()
     }
 
+    /// The most bytes of a command: its entry must fit into a segment of the journal.
+    #[must_use]
+    pub fn most_command_bytes(&self) -> usize {
+        let most = self.store.journal().most_payload_bytes().saturating_sub(codec::COMMAND_HEAD_BYTES);
+        usize::try_from(most).unwrap_or(usize::MAX)
+    }
+
     /// Takes a command for the log; commands are committed in the order of these calls. Where this replica does not lead,
     /// [`Pending::applied`] says so.
     ///
     /// # Errors
     ///
-    /// [`ProposeError::Stopped`].
+    /// [`ProposeError::Stopped`], [`ProposeError::TooLarge`].
     pub async fn propose(&self, command: Bytes) -> Result<Pending, ProposeError> {
+        // An entry that the journal refuses ends the node.
+        let (bytes, most) = (command.len(), self.most_command_bytes());
+        if bytes > most {
+            return Err(ProposeError::TooLarge { bytes, most });
+        }
         let (responder, answer) = ProgressResponder::complete_only();
         let command = Command::whole(self.time(), command);
         match self.raft.client_write_ff(command, Some(responder)).await {

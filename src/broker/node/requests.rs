@@ -59,6 +59,13 @@ impl Inner {
     async fn commit(&self, command: Command) -> Result<(u64, Answer), Refusal> {
         self.may_write(&command)?;
         let bytes = CatalogueMachine::encode(&command).map_err(|error| unavailable(&error.to_string()))?;
+        // Its leader would refuse it each time, which would look like a cluster without a majority.
+        if let Some(most) = self.catalogue.get().map(|open| open.group.most_command_bytes())
+            && bytes.len() > most
+        {
+            let reason = format!("the change has {} bytes, and one may have {most}; make it smaller", bytes.len());
+            return Err(Refusal::Precondition { reason });
+        }
         let until = Instant::now() + PATIENCE;
         loop {
             match timeout(ATTEMPT, self.propose_anywhere(&bytes)).await {

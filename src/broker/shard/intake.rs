@@ -9,7 +9,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_queue::{Outcome, Request, decode_outcomes, encode_request};
-use ferrymq_replication::{Group, NodeId, task};
+use ferrymq_replication::{Group, NodeId, ProposeError, task};
 use futures::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 
@@ -80,8 +80,12 @@ impl Intake {
             loop {
                 let Ok(permit) = under_way.clone().acquire_owned().await else { return };
                 let Some((requests, entry)) = self.next_entry() else { break };
+                let proposed = group.propose(entry.freeze()).await;
+                if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
+                    tracing::error!(shard = group.id(), %error, "requests are not written");
+                }
                 // Where another node leads, its nodes send it again.
-                let Ok(pending) = group.propose(entry.freeze()).await else {
+                let Ok(pending) = proposed else {
                     self.ended(&requests);
                     continue;
                 };
