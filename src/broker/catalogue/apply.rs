@@ -18,11 +18,20 @@ impl Catalogue {
         if let Command::FormRestored(formation) = command {
             return self.form_restored(*formation);
         }
+        if let Command::RestoredPart { digest, at, bytes } = command {
+            return self.take_part(digest, at, &bytes);
+        }
+        if let Command::FormOfParts { digest, length, formation } = command {
+            return self.form_of_parts(&digest, length, *formation);
+        }
         if !self.is_formed() {
             return denied(Denied::Not { reason: "the cluster is not formed yet".into() });
         }
         match command {
-            Command::Form { .. } | Command::FormRestored(_) => Answer::Done,
+            Command::Form { .. }
+            | Command::FormRestored(_)
+            | Command::RestoredPart { .. }
+            | Command::FormOfParts { .. } => Answer::Done,
             Command::AddNode(node) => self.add_node(node),
             Command::NodeStarted { node, run, version } => self.node_started(node, run, version),
             Command::ForgetNode { node } => {
@@ -88,6 +97,7 @@ impl Catalogue {
         if self.is_formed() {
             return Answer::Done;
         }
+        self.parts = None;
         self.records.cluster_id = cluster_id;
         self.records.default_mirrors = default_mirrors;
         for node in nodes {

@@ -84,6 +84,10 @@ pub(crate) enum Command {
     GoOnWith { cluster_id: String, nodes: BTreeSet<u64> },
     /// A node is to be emptied, and shards without queues go that the others are too few for. Raises the cluster to its level.
     DrainWithoutUnused { ordinal: u32 },
+    /// Bytes from `at` on of a catalogue that is too large for `FormRestored`, and has this digest. No effect once the cluster is formed.
+    RestoredPart { digest: String, at: u64, bytes: Vec<u8> },
+    /// As `FormRestored`, with the catalogue that has come in parts, and has this digest and length, in the place of `saved`.
+    FormOfParts { digest: String, length: u64, formation: Box<RestoredFormation> },
 }
 
 /// What a change answered.

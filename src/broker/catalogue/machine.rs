@@ -30,6 +30,8 @@ const VERSION_WITH_HEIRS: u8 = 6;
 const VERSION_WITH_LEVEL: u8 = 7;
 /// A snapshot of a cluster that lost most of its nodes, with shards that had no leader since: they follow the level.
 const VERSION_WITH_GIVEN_UP: u8 = 8;
+/// A snapshot of a cluster that is not formed yet, with parts of the catalogue that it is to begin with: they follow those shards.
+const VERSION_WITH_PARTS: u8 = 9;
 
 /// The highest numbers of a snapshot. None was ever counted so far; what is counted on from there has room.
 const MAX_NUMBER: u64 = 1 << 62;
@@ -114,7 +116,10 @@ impl CatalogueMachine {
     /// The whole state, as bytes.
     pub(crate) fn saved(&self) -> Bytes {
         let Catalogue { records, logs, draining, users, restoration, heirs, level, given_up, .. } = &self.catalogue;
-        let saved = if !given_up.is_empty() {
+        let saved = if let Some(parts) = &self.catalogue.parts {
+            let all = (records, logs, draining, users, restoration, heirs, level, given_up, parts);
+            postcard::to_extend(&all, vec![VERSION_WITH_PARTS])
+        } else if !given_up.is_empty() {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up);
             postcard::to_extend(&all, vec![VERSION_WITH_GIVEN_UP])
         } else if *level > 0 {
@@ -154,6 +159,7 @@ impl CatalogueMachine {
 pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
     let Some((version, bytes)) = snapshot.split_first() else { return Err("the catalogue's snapshot is empty".into()) };
     let (mut heirs, mut level, mut given_up) = (BTreeMap::new(), 0, BTreeSet::new());
+    let mut parts = None;
     let read =
         match *version {
             VERSION => postcard::from_bytes(bytes)
@@ -178,6 +184,10 @@ pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
                 (heirs, level, given_up) = (saved, raised_to, left);
                 others
             }),
+            VERSION_WITH_PARTS => postcard::from_bytes(bytes).map(|(others, saved, raised_to, left, come)| {
+                (heirs, level, given_up, parts) = (saved, raised_to, left, Some(come));
+                others
+            }),
             _ => return Err(OUTGROWN.into()),
         };
     let (records, logs, draining, users, restoration): (Records, LogRecords, _, _, _) =
@@ -190,7 +200,7 @@ pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
     }
     let mut catalogue = Catalogue::of(records, logs, draining, users);
     (catalogue.restoration, catalogue.heirs) = (restoration, heirs);
-    (catalogue.level, catalogue.given_up) = (level, given_up);
+    (catalogue.level, catalogue.given_up, catalogue.parts) = (level, given_up, parts);
     Ok(catalogue)
 }
 

@@ -13,6 +13,7 @@
 //! | `users.rs` | users that are declared, and what they may do |
 //! | `logs.rs` | queues that are logs, and the partitions of topics |
 //! | `restoration.rs` | a cluster that begins with what another one had |
+//! | `parts.rs` | that one's catalogue, where it is too large for one command |
 //! | `machine.rs` | the catalogue as a replicated machine |
 //! | `recorded.rs`, `recorded/` | logs of earlier versions, for tests: each version must make the same of them |
 
@@ -21,6 +22,7 @@ mod command;
 mod logs;
 mod lost;
 mod machine;
+mod parts;
 mod placement;
 #[cfg(test)]
 mod recorded;

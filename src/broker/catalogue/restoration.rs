@@ -96,6 +96,7 @@ impl Catalogue {
         self.draining.clear();
         self.heirs.clear();
         self.given_up.clear();
+        self.parts = None;
         self.take_in(formation.users);
         self.await_owners();
         self.place_restored(default_before, &formation.restoration);
@@ -440,6 +441,47 @@ mod tests {
         };
         assert_eq!(others_can_help(true), (false, false));
         assert_eq!(others_can_help(false), (true, true));
+    }
+
+    #[test]
+    fn parts_make_the_same_catalogue_though_they_come_twice_or_out_of_turn_or_behind_those_of_another() {
+        let whole = formation(&before(), 3, 3);
+        let mut at_once = CatalogueMachine::new().0;
+        apply(&mut at_once, Command::FormRestored(Box::new(whole.clone())));
+        let length = whole.saved.len();
+        let part = |digest: &str, from: usize, to: usize| Command::RestoredPart {
+            digest: digest.into(),
+            at: from as u64,
+            bytes: whole.saved[from..to].to_vec(),
+        };
+        let form = |digest: &str| Command::FormOfParts {
+            digest: digest.into(),
+            length: length as u64,
+            formation: Box::new(RestoredFormation { saved: Vec::new(), ..whole.clone() }),
+        };
+        let mut machine = CatalogueMachine::new().0;
+        for (command, is_taken, has) in [
+            (part("another", 0, 30), true, 0),
+            (part("it", 10, 20), false, 0),
+            (part("it", 0, 10), true, 10),
+            (part("another", 30, 40), false, 10),
+            (part("it", 20, 30), false, 10),
+            (part("it", 5, 20), true, 20),
+            (part("it", 0, 10), true, 20),
+            (form("it"), false, 20),
+            (part("it", 20, length), true, length),
+            (form("another"), false, length),
+        ] {
+            assert_eq!(apply(&mut machine, command) == Answer::Done, is_taken);
+            let saved = machine.saved();
+            machine = CatalogueMachine::new().0;
+            machine.take(&saved).unwrap();
+            assert_eq!((machine.catalogue.bytes_of_parts("it"), machine.catalogue.is_formed()), (has, false));
+        }
+        for command in [form("it"), part("it", 0, 10), form("it")] {
+            assert_eq!(apply(&mut machine, command), Answer::Done);
+            assert_eq!(machine.saved(), at_once.saved());
+        }
     }
 
     #[test]

@@ -11,6 +11,7 @@ use ferrymq_queue::{Exchange, QueueId};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::logs::{LogRecords, Partitions};
+use super::parts::Parts;
 use super::records::{BindingRecord, ExchangeRecord, Owner, QueueRecord, Records, VirtualHostRecords};
 use super::restoration::Restoration;
 use super::users::{DeclaredUsers, UserIndex};
@@ -37,6 +38,8 @@ pub(crate) struct Catalogue {
     /// Shards that had no leader yet since most nodes were lost, or the one that was making them of what was left: where no majority
     /// of one can come back, it goes on with what is left, as a person decided for all of them.
     pub(crate) given_up: BTreeSet<u32>,
+    /// What has come of the catalogue that the cluster is to begin with; nothing once it is formed.
+    pub(super) parts: Option<Parts>,
     pub(super) user_index: UserIndex,
     pub(super) partitions: Partitions,
     routes: HashMap<String, HashMap<String, Arc<Bindings>>>,

@@ -43,6 +43,7 @@ impl Command {
             // Unknown to brokers from before there were levels.
             Self::ShardGivenUp { .. } | Self::RestoreWithout { .. } | Self::GoOnWith { .. } => 1,
             Self::DrainWithoutUnused { .. } => LEVEL_OF_REMOVAL,
+            // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
             _ => 0,
         }
     }

@@ -5,15 +5,19 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use ferrymq_archive::StateDigest;
 use ferrymq_core::Refusal;
+use ferrymq_replication::task;
+use tokio::time::Instant;
 
 use super::{Inner, OUTGROWN};
 use crate::{
     archiving::{Found, RestoreTarget, SourceError},
-    catalogue::{Answer, Command, NodeRecord, RestoredFormation, UserRecord},
+    catalogue::{Answer, CatalogueMachine, Command, NodeRecord, RestoredFormation, UserRecord},
     identity::{IdentityError, Membership},
     link::{self, Call, Reply, decode, encode},
-    refusal::unavailable,
+    refusal::{refusal_of, unavailable},
 };
 
 /// How often a node without data asks its peers.
@@ -23,6 +27,12 @@ const ORDINALS_ASKED: u32 = 9;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it is looked who is at the place of a node that asks to be taken in: well within the time for which that one waits.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Bytes of a catalogue to restore that one command has, where it takes several.
+const PART_BYTES: usize = 1 << 20;
+/// How long such parts are written before whoever asked hears how far that is, and asks again.
+const PARTS_FOR: Duration = Duration::from_secs(5);
+/// The most bytes that a length takes in a command.
+const LENGTH_BYTES: usize = 10;
 
 /// A cluster to be formed.
 #[derive(Clone)]
@@ -103,6 +113,10 @@ pub enum FormError {
     NotYet(String),
 }
 
+fn not_yet(error: impl std::fmt::Display) -> FormError {
+    FormError::NotYet(error.to_string())
+}
+
 impl Inner {
     /// Forms a cluster. Sent again, it goes on where it was.
     pub(super) async fn form(self: &Arc<Self>, formation: Formation) -> Result<(), FormError> {
@@ -143,19 +157,49 @@ impl Inner {
             replaced: false,
         });
         let (cluster_id, default_mirrors) = (formation.cluster_id, formation.default_mirrors);
-        let command = match found {
-            None => Command::Form { cluster_id, default_mirrors, nodes: nodes.collect(), users },
-            Some(Found { saved, restoration, .. }) => Command::FormRestored(Box::new(RestoredFormation {
-                cluster_id,
-                default_mirrors,
-                first_node,
-                nodes: nodes.collect(),
-                users,
-                saved: saved.to_vec(),
-                restoration,
-            })),
+        let nodes: Vec<NodeRecord> = nodes.collect();
+        let Some(Found { saved, restoration, .. }) = found else {
+            return self.change_to_form(Command::Form { cluster_id, default_mirrors, nodes, users }).await;
         };
-        self.change(command).await.map(|_| ()).map_err(|refusal| FormError::NotYet(refusal.to_string()))
+        let formation =
+            RestoredFormation { cluster_id, default_mirrors, first_node, nodes, users, saved: Vec::new(), restoration };
+        self.form_restored(Box::new(formation), saved, open.group.most_command_bytes()).await
+    }
+
+    /// Forms the cluster with this catalogue of another one, by commands of at most so many bytes. By one where that can be: earlier
+    /// versions know no other way.
+    async fn form_restored(
+        &self,
+        mut formation: Box<RestoredFormation>,
+        saved: Bytes,
+        most: usize,
+    ) -> Result<(), FormError> {
+        let rest = CatalogueMachine::encode(&Command::FormRestored(formation.clone())).map_err(not_yet)?;
+        if rest.len() + LENGTH_BYTES + saved.len() <= most {
+            formation.saved = saved.to_vec();
+            return self.change_to_form(Command::FormRestored(formation)).await;
+        }
+        let all = saved.clone();
+        let digest = task::blocking(move || StateDigest::of(&all)).await.map_err(not_yet)?;
+        let mut at = self.catalogue(|catalogue| catalogue.bytes_of_parts(&digest)).map_err(not_yet)?;
+        let (length, begun) = (saved.len(), Instant::now());
+        for part in saved.get(at..).unwrap_or_default().chunks((most / 2).clamp(1, PART_BYTES)) {
+            if begun.elapsed() >= PARTS_FOR {
+                return Err(FormError::NotYet(format!("{at} of {length} bytes of the catalogue are written")));
+            }
+            let command = Command::RestoredPart { digest: digest.clone(), at: at as u64, bytes: part.to_vec() };
+            self.change_to_form(command).await?;
+            at += part.len();
+        }
+        self.change_to_form(Command::FormOfParts { digest, length: length as u64, formation }).await
+    }
+
+    /// A step of forming: one that the catalogue denies is not done.
+    async fn change_to_form(&self, command: Command) -> Result<(), FormError> {
+        match self.change(command).await.map_err(not_yet)? {
+            Answer::Denied(why) => Err(not_yet(refusal_of(why, "/"))),
+            _ => Ok(()),
+        }
     }
 
     /// The number of the first node: one that no node had of whose messages some come back. Where this node has a number

@@ -1,7 +1,7 @@
 //! Restores that something comes between.
 
 use ferrymq_archive::{Archive, Base, Key, LogPart};
-use ferrymq_broker::RestoreTarget;
+use ferrymq_broker::{RestoreOrder, RestoreTarget};
 
 use super::{
     backups::{
@@ -253,6 +253,39 @@ async fn all_that_is_left_out_of_a_shard_is_listed_though_its_restore_broke_off(
         let missing = cluster.node(0).restoration().unwrap().missing.join("; ");
         assert!(missing.contains(&id) && missing.contains(&part), "{missing}");
         assert!(missing.contains(&format!("all of the log of shard 1 from entry {first} on")), "{missing}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_catalogue_that_is_larger_than_a_segment_is_restored() {
+    const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
+    in_time(async {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path());
+        let cluster = archiving(1, &archive).await;
+        let mut client = cluster.client(0).await;
+        let name = |number: u64| format!("{number:0250}");
+        let last = SMALL_SEGMENT_BYTES / 250;
+        for number in 0..=last {
+            client.declare(&name(number)).await;
+        }
+        client.publish(&name(last), "kept").await;
+        client.all_confirmed().await;
+        back_up(&cluster, "large").await;
+        drop(client);
+        drop(cluster);
+
+        let archives = Archives { to: None, from: Some(opener(&archive.of("shop/orders"))) };
+        let cluster = Cluster::unformed(3, SMALL_SEGMENT_BYTES, archives).await;
+        let restore = Some(RestoreOrder { target: RestoreTarget::Backup("large".into()), allow_partial: false });
+        let formation = Formation { cluster_id: "another".into(), restore, ..cluster.formation() };
+        // The archive is read meanwhile.
+        while let Err(FormError::NotYet(_)) = cluster.node(0).form(formation.clone()).await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cluster.all_serve().await;
+        assert_eq!(content(&cluster, &name(last), 1).await, ["kept"]);
     })
     .await;
 }

@@ -1,0 +1,64 @@
+//! The catalogue of another cluster that is too large for one command: it comes in parts, before the cluster is formed of it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Catalogue,
+    apply::denied,
+    command::{Answer, Denied},
+    restoration::RestoredFormation,
+};
+
+/// The most bytes of all parts: a snapshot that has them is read as a whole, and may have 1 GiB.
+const MOST_BYTES: usize = 1023 << 20;
+
+/// What has come of another cluster's catalogue.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Parts {
+    /// Of all of it: whoever forms the cluster next may have found another one, whose parts must not be mixed with these.
+    digest: String,
+    bytes: Vec<u8>,
+}
+
+impl Catalogue {
+    /// How many bytes have come of the catalogue that has this digest.
+    pub(crate) fn bytes_of_parts(&self, digest: &str) -> usize {
+        self.parts.as_ref().filter(|parts| parts.digest == digest).map_or(0, |parts| parts.bytes.len())
+    }
+
+    /// Takes what is new of a part. The first of another catalogue takes the place of all that has come.
+    pub(super) fn take_part(&mut self, digest: String, at: u64, bytes: &[u8]) -> Answer {
+        if self.is_formed() {
+            return Answer::Done;
+        }
+        let has = self.bytes_of_parts(&digest);
+        let Some(known) = usize::try_from(at).ok().and_then(|at| has.checked_sub(at)) else {
+            return incomplete();
+        };
+        let new = bytes.get(known..).unwrap_or_default();
+        if has + new.len() > MOST_BYTES {
+            let reason = format!("the catalogue to restore has more than {MOST_BYTES} bytes");
+            return denied(Denied::Not { reason });
+        }
+        match &mut self.parts {
+            Some(parts) if parts.digest == digest => parts.bytes.extend_from_slice(new),
+            parts => *parts = Some(Parts { digest, bytes: new.to_vec() }),
+        }
+        Answer::Done
+    }
+
+    /// Begins with what another cluster had, where all of its catalogue has come.
+    pub(super) fn form_of_parts(&mut self, digest: &str, length: u64, formation: RestoredFormation) -> Answer {
+        if self.is_formed() {
+            return Answer::Done;
+        }
+        match self.parts.take_if(|parts| parts.digest == digest && parts.bytes.len() as u64 == length) {
+            Some(parts) => self.form_restored(RestoredFormation { saved: parts.bytes, ..formation }),
+            None => incomplete(),
+        }
+    }
+}
+
+fn incomplete() -> Answer {
+    denied(Denied::Not { reason: "parts of the catalogue to restore are missing; they are written again".into() })
+}
