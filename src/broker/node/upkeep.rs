@@ -405,7 +405,12 @@ mod tests {
     use ferrymq_testkit::SimulatedDisk;
 
     use super::*;
-    use crate::{data, link::Notice, node::Settings};
+    use crate::{
+        catalogue::{ShardSource, Upto},
+        data,
+        link::Notice,
+        node::Settings,
+    };
 
     /// A node that nothing keeps up.
     async fn node() -> Arc<Inner> {
@@ -430,19 +435,12 @@ mod tests {
         Inner::new(settings, opened, DiskReader::start("log-reader").unwrap())
     }
 
-    #[tokio::test]
-    async fn others_hear_who_leads_a_shard_with_one_mirror_only_once_nobody_can_begin_it_again() {
-        let node = node().await;
-        let membership = Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() };
-        node.set_membership(membership).await.unwrap();
-        let alone = BTreeSet::from([1]);
-        let (first_voters, placed_on) = (alone.clone(), alone.clone());
-        let mut record = ShardRecord { mirrors: 1, first_voters, begun: false, placed_on, preferred: 1 };
+    /// Gives a node a catalogue that nobody leads.
+    async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachine>> {
         let (machine, applied) = CatalogueMachine::new();
         let machine = Arc::new(std::sync::Mutex::new(machine));
         let (store, timing) = (node.store.clone(), node.settings.timing);
         let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
-        group.machine().catalogue.records.shards.insert(1, record.clone());
         let open = OpenCatalogue {
             group: group.clone(),
             applied,
@@ -451,6 +449,40 @@ mod tests {
             since: Instant::now(),
         };
         assert!(node.catalogue.set(open).is_ok());
+        group
+    }
+
+    /// As after a start, at which the shard was opened by a catalogue that was behind.
+    #[tokio::test]
+    async fn the_restore_of_a_shard_ends_without_an_archive_where_the_catalogue_has_it_as_restored() {
+        let node = node().await;
+        let membership = Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() };
+        node.set_membership(membership).await.unwrap();
+        let alone = BTreeSet::from([1]);
+        let (first_voters, placed_on) = (alone.clone(), alone);
+        let record = ShardRecord { mirrors: 1, first_voters, begun: true, placed_on, preferred: 1 };
+        catalogue_of(&node).await.machine().catalogue.records.shards.insert(1, record);
+        node.open_replica(1, None).await.unwrap();
+        let source = ShardSource { group: 1, base: None, upto: Upto::Latest, digest: None };
+
+        let take_tasks = || std::mem::take(&mut *node.tasks.lock().unwrap());
+        let _others = take_tasks();
+        node.restore_shard(&node.replica(1).unwrap(), source, false);
+        let mut restoring = take_tasks();
+        let ended = tokio::time::timeout(Duration::from_secs(30), restoring.join_next()).await;
+        assert!(matches!(ended, Ok(Some(Ok(())))), "{ended:?}");
+    }
+
+    #[tokio::test]
+    async fn others_hear_who_leads_a_shard_with_one_mirror_only_once_nobody_can_begin_it_again() {
+        let node = node().await;
+        let membership = Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() };
+        node.set_membership(membership).await.unwrap();
+        let alone = BTreeSet::from([1]);
+        let (first_voters, placed_on) = (alone.clone(), alone.clone());
+        let mut record = ShardRecord { mirrors: 1, first_voters, begun: false, placed_on, preferred: 1 };
+        let group = catalogue_of(&node).await;
+        group.machine().catalogue.records.shards.insert(1, record.clone());
 
         let mut changes = node.leaders.changes();
         node.open_replica(1, Some(alone)).await.unwrap();
