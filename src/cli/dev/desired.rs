@@ -14,6 +14,8 @@ pub(super) struct Desired {
     pub(super) passed_over: Vec<String>,
     /// Name and line of what is passed over though its kind is `Topic`.
     foreign_topics: Vec<(String, usize)>,
+    /// The same where its kind is `User`.
+    foreign_users: Vec<(String, usize)>,
 }
 
 /// Why a file asks for nothing that can be run.
@@ -50,13 +52,25 @@ pub enum DesiredError {
         /// The name of the resource.
         name: String,
     },
+    /// A user that was declared is still in it, under an `apiVersion` that is not ours.
+    #[error(
+        "{file}:{line}: apiVersion: User {name} would be passed over, and the user that was declared for it taken away; write {GROUP}/{VERSION}, or take it out of the file if the user is to go"
+    )]
+    UserPassedOver {
+        /// The file.
+        file: String,
+        /// The line where the resource begins, from 1.
+        line: usize,
+        /// The name of the resource.
+        name: String,
+    },
 }
 
 impl Desired {
     /// Reads a file of resources.
     pub(super) fn read(text: &str, file: &str) -> Result<Self, DesiredError> {
         let (mut clusters, mut topics, mut users, mut passed_over) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut foreign_topics = Vec::new();
+        let (mut foreign_topics, mut foreign_users) = (Vec::new(), Vec::new());
         for resource in parse_resources(text, file)? {
             match resource {
                 Resource::MessageQueue(_, cluster) => clusters.push(*cluster),
@@ -69,6 +83,8 @@ impl Desired {
                     passed_over.push(format!("{file}:{line}: {kind} {name} is for Kubernetes; dev passes it over"));
                     if kind == "Topic" {
                         foreign_topics.push((name, line));
+                    } else if kind == "User" {
+                        foreign_users.push((name, line));
                     }
                 }
             }
@@ -84,7 +100,7 @@ impl Desired {
         match clusters.pop() {
             Some(cluster) => {
                 passed_over.extend(not_here(&cluster).iter().map(|sentence| format!("{file}: {sentence}")));
-                Ok(Self { cluster, topics, users, passed_over, foreign_topics })
+                Ok(Self { cluster, topics, users, passed_over, foreign_topics, foreign_users })
             }
             None => Err(DesiredError::NoCluster { file: file.to_owned() }),
         }
@@ -97,6 +113,17 @@ impl Desired {
             let mut namesakes = declared.iter().filter(|old| old.resource.rsplit('/').next() == Some(name.as_str()));
             if namesakes.any(|old| self.topics.iter().all(|topic| topic.full_name() != old.resource)) {
                 return Err(DesiredError::TopicPassedOver { file: file.to_owned(), line: *line, name: name.clone() });
+            }
+        }
+        Ok(())
+    }
+
+    /// The same for users, by namespace and name of their resources: one that is taken away comes back with another password.
+    pub(super) fn check_against_users(&self, declared: &[&str], file: &str) -> Result<(), DesiredError> {
+        for (name, line) in &self.foreign_users {
+            let mut namesakes = declared.iter().copied().filter(|old| old.rsplit('/').next() == Some(name.as_str()));
+            if namesakes.any(|old| self.users.iter().all(|user| user.full_name() != old)) {
+                return Err(DesiredError::UserPassedOver { file: file.to_owned(), line: *line, name: name.clone() });
             }
         }
         Ok(())
@@ -223,6 +250,24 @@ spec: {replicas: 3, storage: {size: 1Gi}}
             assert_eq!(check(&format!("{ours}{foreign}")), Ok(()));
             assert_eq!(check(&foreign.replace("created", "paid")), Ok(()));
             assert_eq!(check(&foreign.replace("Topic", "Service")), Ok(()));
+        }
+    }
+
+    #[test]
+    fn a_foreign_user_is_refused_only_in_the_place_of_a_declared_one() {
+        let ours =
+            "---\napiVersion: ferrymq.io/v1alpha1\nkind: User\nmetadata: {name: billing}\nspec: {cluster: orders}\n";
+        let declared = read(&format!("{CLUSTER}{ours}")).unwrap().users[0].full_name();
+        let check = |more: &str| {
+            read(&format!("{CLUSTER}{more}")).unwrap().check_against_users(&[declared.as_str()], "shop.yaml")
+        };
+        assert_eq!(check(""), Ok(()));
+        for slip in ["v1alpha1", "ferymq.io/v1alpha1"] {
+            let foreign = ours.replace("ferrymq.io/v1alpha1", slip);
+            assert!(matches!(check(&foreign), Err(DesiredError::UserPassedOver { name, .. }) if name == "billing"));
+            assert_eq!(check(&format!("{ours}{foreign}")), Ok(()));
+            assert_eq!(check(&foreign.replace("billing", "reader")), Ok(()));
+            assert_eq!(check(&foreign.replace("User", "Service")), Ok(()));
         }
     }
 

@@ -90,6 +90,11 @@ impl Reconciler {
         &self.declared
     }
 
+    /// Namespace and name of the resources of the users that are recorded.
+    pub(super) fn declared_users(&self) -> Vec<&str> {
+        self.users.declared()
+    }
+
     /// From now on these topics and users are wanted, and those that were wanted before are not.
     ///
     /// # Errors

@@ -21,6 +21,7 @@ use super::{
     reconciler::{Reconciler, Seen},
     report::{BrokerLine, Report},
     topics::{self, Declared},
+    users::Users,
     watch::{self, Look, Watch},
 };
 
@@ -94,6 +95,7 @@ pub async fn run<L: Launch>(
     let place = Place::take(&arguments.data_dir, &cluster.name)?;
     let declared: Vec<Declared> = place.read(topics::FILE)?.unwrap_or_default();
     desired.check_against(&declared, &file)?;
+    desired.check_against_users(&Users::new(&place)?.declared(), &file)?;
     // What was formed stays as it is, whatever the file says by now.
     let record: Option<Record> = place.read(Record::FILE)?;
     let members = record.as_ref().and_then(|record| u32::try_from(record.members.len()).ok());
@@ -259,6 +261,7 @@ impl Supervision {
         let desired = Desired::read(text, file)?;
         if desired.cluster.name == cluster {
             desired.check_against(self.reconciler.declared(), file)?;
+            desired.check_against_users(&self.reconciler.declared_users(), file)?;
         }
         Ok(desired)
     }

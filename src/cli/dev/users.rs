@@ -70,6 +70,11 @@ impl Users {
         })
     }
 
+    /// Namespace and name of the resources of those that are recorded: wanted, or still to be taken away.
+    pub(super) fn declared(&self) -> Vec<&str> {
+        self.recorded.iter().map(|recorded| recorded.resource.as_str()).collect()
+    }
+
     /// From now on these are wanted, and those that were wanted before are not.
     ///
     /// # Errors
