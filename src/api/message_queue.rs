@@ -42,7 +42,9 @@ use crate::{
         json_path = r#".status.conditions[?(@.type=="Ready")].message"#,
         priority = 1
     ),
-    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')").message(sentence::NAME)
+    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')").message(sentence::NAME),
+    // Here and not on the spec, as it asks the status. With `ForeignCluster` the volumes hold a cluster, which is to go on.
+    validation = Rule::new("!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))").message(sentence::RESTORE_TAKEN_OUT)
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -131,7 +133,7 @@ pub struct MessageQueueSpec {
     pub backup: Option<BackupSettings>,
 
     /// What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,
-    /// and may be taken out once it is there.
+    /// and can be taken out only once the cluster is formed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSettings>,
 

@@ -3,7 +3,7 @@
 use kube::{CustomResourceExt, core::cel::Validator};
 use serde_json::{Value, json};
 
-use crate::{MessageQueue, Topic, User, sentence, yaml::documents};
+use crate::{MessageQueue, Reason, Topic, User, sentence, yaml::documents};
 
 /// What the rules say of a resource with this name and spec, that had another spec before. Defaults are filled in, as the
 /// API server does before it checks.
@@ -187,6 +187,39 @@ fn what_cannot_be_changed_is_refused_with_a_sentence() {
         ("{cluster: orders, partitions: 2}", sentence::PARTITIONS_LOWERED),
     ] {
         assert_eq!(topic_change(topic, to), [sentence], "{to}");
+    }
+}
+
+#[test]
+fn what_is_to_be_restored_stays_in_the_spec_until_there_is_a_cluster() {
+    let crd = serde_json::to_value(MessageQueue::crd()).unwrap();
+    let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap();
+    let taken_out = |status: &Value| -> Vec<String> {
+        let spec = json!({"storage": {"size": "1Gi"}});
+        let mut after = json!({"metadata": {"name": "orders"}, "spec": spec, "status": status});
+        let mut before = after.clone();
+        before["spec"]["restoreFrom"] = json!({"destination": {"volumeClaim": {"name": "a"}}});
+        fill_in(schema, &mut before);
+        fill_in(schema, &mut after);
+        assert!(Validator::new().validate(schema, &before, Some(&before)).is_ok(), "it may always stay");
+        match Validator::new().validate(schema, &after, Some(&before)) {
+            Ok(()) => Vec::new(),
+            Err(errors) => errors.into_vec().into_iter().map(|error| error.message).collect(),
+        }
+    };
+    let time = "2026-11-22T12:00:00Z";
+    let formed = |complete: bool| json!({"formation": {"clusterId": "c", "time": time, "complete": complete}});
+    let says = |reason: Reason| {
+        let reason = reason.as_str();
+        let ready =
+            json!({"type": "Ready", "status": "False", "reason": reason, "message": "", "lastTransitionTime": time});
+        json!({"conditions": [ready]})
+    };
+    for status in [json!({}), formed(false), says(Reason::RestoreRefused)] {
+        assert_eq!(taken_out(&status), [sentence::RESTORE_TAKEN_OUT], "{status}");
+    }
+    for status in [formed(true), says(Reason::ForeignCluster)] {
+        assert_eq!(taken_out(&status), Vec::<String>::new(), "{status}");
     }
 }
 

@@ -212,3 +212,5 @@ pub(crate) const RESTORE_TIME: &str =
 pub(crate) const RESTORE_CLUSTER: &str = "restoreFrom.cluster is namespace and name of a MessageQueue, such as shop/orders; or its folder in the archive, with the uid behind that";
 
 pub(crate) const RESTORE_CHANGED: &str = "restoreFrom can only be said when the MessageQueue is made: nothing is restored into a cluster that is there; make a second MessageQueue instead";
+
+pub(crate) const RESTORE_TAKEN_OUT: &str = "restoreFrom cannot be taken out before the cluster is formed, as that would begin empty; leave it in until the MessageQueue is Ready, or delete the MessageQueue and make it again to begin with something else, or with nothing";
