@@ -76,6 +76,11 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
 
+    /// A fingerprint of the cluster that it was made of and of the destination that it is at. It counts for `BackupHealthy` and
+    /// `status.backup` of its `MessageQueue` as long as both are the same; also where there is no fingerprint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<String>,
+
     /// Shards that are in the archive, of all: `3/13`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<String>,

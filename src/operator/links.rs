@@ -339,9 +339,19 @@ impl Links {
 /// A broker of a cluster that answers, and its answer.
 pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
     kubernetes: &Client,
-    (namespace, cluster): &ClusterKey,
+    key: &ClusterKey,
     ask: impl Fn(AdminClient) -> F,
 ) -> Result<(AdminClient, T), LinkError> {
+    let (_, client, answer) = find_with_pod(kubernetes, key, ask).await?;
+    Ok((client, answer))
+}
+
+/// The same, and that broker's pod.
+pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
+    kubernetes: &Client,
+    (namespace, cluster): &ClusterKey,
+    ask: impl Fn(AdminClient) -> F,
+) -> Result<(Box<Pod>, AdminClient, T), LinkError> {
     // Who makes pods can give them any labels; whom the StatefulSet made, Kubernetes says.
     let set = Api::<StatefulSet>::namespaced(kubernetes.clone(), namespace)
         .get_metadata_opt(&names::stateful_set(cluster))
@@ -369,7 +379,7 @@ pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
         let Some(url) = admin_url(pod) else { continue };
         let client = admin_client(&url, &token, &trust).map_err(ReconcileError::from)?;
         match ask(client.clone()).await {
-            Ok(answer) => return Ok((client, answer)),
+            Ok(answer) => return Ok((Box::new(pod.clone()), client, answer)),
             Err(error) => reason = Some(format!("{}: {}", pod.name_any(), chain(&error))),
         }
     }

@@ -19,7 +19,8 @@ use crate::{
     context::{Context, Step},
     error::{ReconcileError, chain},
     finalizers,
-    links::{LinkError, find},
+    links::{LinkError, find, find_with_pod},
+    message_queue::archive_mark,
     names::BACKUP_FINALIZER,
     times::since,
 };
@@ -47,8 +48,8 @@ pub(crate) enum Stage {
     Waits(ferrymq_api::Reason, String),
     /// A broker makes it.
     Runs(BackupView),
-    /// It is in the archive.
-    Complete(BackupView),
+    /// It is in the archive; in the one with this mark, where that is known.
+    Complete(BackupView, Option<String>),
     /// It was given up.
     Failed(String),
 }
@@ -105,7 +106,7 @@ async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileErr
     status::publish(resource, &stage, context).await?;
     Ok(match stage {
         // It may be verified now.
-        Stage::Complete(_) => Step::Done(Action::requeue(AT_ONCE)),
+        Stage::Complete(..) => Step::Done(Action::requeue(AT_ONCE)),
         Stage::Failed(_) => Step::Done(Action::await_change()),
         Stage::Runs(_) => Step::Done(Action::requeue(QUICK)),
         Stage::Stuck(..) | Stage::Waits(..) => Step::Waits,
@@ -135,10 +136,10 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
         Err(NotUsable::Going(why)) => return Ok(Stage::Waits(Reason::ClusterGoing, why)),
         Err(NotUsable::NotReady(why)) => return Ok(Stage::Waits(Reason::ClusterNotReady, why)),
     }
-    if of.is_none_or(|cluster| cluster.spec.backup.is_none()) {
+    let Some(of) = of.filter(|cluster| cluster.spec.backup.is_some()) else {
         let why = format!("MessageQueue {} has no spec.backup, which says where it is archived", backup.cluster);
         return Ok(Stage::Stuck(Reason::NotArchived, why));
-    }
+    };
     let key = (backup.namespace.clone(), backup.cluster.clone());
     let uid = resource.uid();
     let request = BackupRequest { name: backup.name.clone(), made_for: uid.clone() };
@@ -146,8 +147,8 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
         let request = request.clone();
         async move { client.back_up(&request).await }
     };
-    let view = match find(&context.client, &key, ask).await {
-        Ok((_, view)) => view,
+    let (pod, view) = match find_with_pod(&context.client, &key, ask).await {
+        Ok((pod, _, view)) => (pod, view),
         Err(LinkError::Reconcile(error)) => return Err(error),
         Err(error) => return Ok(Stage::Waits(Reason::ClusterNotReady, chain(&error))),
     };
@@ -160,7 +161,7 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
     }
     Ok(match view.state {
         BackupState::Running => Stage::Runs(view),
-        BackupState::Completed => Stage::Complete(view),
+        BackupState::Completed => Stage::Complete(view, archive_mark::of_pod(&of, &pod)),
         BackupState::Failed => Stage::Failed(view.message),
     })
 }

@@ -15,7 +15,7 @@ pub(super) async fn publish(resource: &Backup, stage: &Stage, context: &Context)
     }
     let name = resource.name_any();
     match stage {
-        Stage::Complete(_) => {
+        Stage::Complete(..) => {
             let note = format!("backup {name} is in the archive");
             context.tell(resource, EventType::Normal, "BackupComplete", "BackUp", note).await;
         }
@@ -54,9 +54,12 @@ fn of(resource: &Backup, stage: &Stage) -> BackupStatus {
         .into_iter()
         .map(|(kind, status, reason, message)| condition(&before.conditions, kind, status, reason, message, generation))
         .collect();
-    let status = BackupStatus { observed_generation: generation, conditions, ..before };
+    let mut status = BackupStatus { observed_generation: generation, conditions, ..before };
+    if let Stage::Complete(_, archive) = stage {
+        status.archive.clone_from(archive);
+    }
     match stage {
-        Stage::Runs(view) | Stage::Complete(view) => BackupStatus {
+        Stage::Runs(view) | Stage::Complete(view, _) => BackupStatus {
             progress: Some(format!("{}/{}", view.shards_done, view.shards)),
             bytes: i64::try_from(view.bytes).ok(),
             start_time: at(view.began_at),
@@ -97,7 +100,7 @@ fn judge(stage: &Stage) -> Vec<(ConditionType, Option<bool>, Reason, String)> {
         Stage::Waits(reason, why) => goes_on(*reason, why),
         Stage::Runs(BackupView { message, .. }) => goes_on(Reason::Progressing, message),
         Stage::Failed(why) => stands(Reason::BackupFailed, &format!("{why}; make another Backup"), Some(false)),
-        Stage::Complete(view) => {
+        Stage::Complete(view, _) => {
             let message = format!("all {} shards are in the archive", view.shards);
             vec![
                 (Ready, Some(true), Reason::BackupCompleted, message.clone()),
@@ -146,12 +149,13 @@ mod tests {
         resource.status = Some(runs);
         assert_eq!(ended(&resource), None);
         for (stage, end) in [
-            (Stage::Complete(view(BackupState::Completed)), Some(true)),
+            (Stage::Complete(view(BackupState::Completed), Some("mark".to_owned())), Some(true)),
             (Stage::Failed("the archive is full".to_owned()), Some(false)),
             (Stage::Stuck(Reason::NotArchived, "there is no spec.backup".to_owned()), None),
         ] {
             resource.status = Some(of(&resource, &stage));
             assert_eq!(ended(&resource), end, "{stage:?}");
         }
+        assert_eq!(resource.status.unwrap().archive.as_deref(), Some("mark"));
     }
 }

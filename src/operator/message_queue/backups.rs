@@ -17,7 +17,7 @@ use crate::{
     backup,
     context::Context,
     error::ReconcileError,
-    message_queue::{dereference::Observed, drills, verdict::Verdict},
+    message_queue::{archive_mark, dereference::Observed, drills, verdict::Verdict},
     names::{self, SCHEDULED_LABEL},
     times::since,
 };
@@ -154,9 +154,28 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
     surplus
 }
 
-/// What the status says of the backups.
-pub(crate) fn summary(observed: &Observed) -> Option<BackupSummary> {
-    let backups = observed.backups.as_ref()?;
+/// Those that say something of the archive that the spec asks for: not those that are known to be in another one, nor those
+/// that were given up before one of these was asked for. The schedule and the retention go by all.
+fn of_this_archive(cluster: &Cluster, observed: &Observed, backups: &[Arc<Backup>]) -> Vec<Arc<Backup>> {
+    let here = observed.resource.as_ref().and_then(|resource| archive_mark::of_spec(resource, cluster));
+    let is_elsewhere = |it: &Backup| {
+        let mark = it.status.as_ref().and_then(|status| status.archive.as_ref());
+        mark.is_some() && mark != here.as_ref()
+    };
+    let last_elsewhere = backups.iter().filter(|it| is_elsewhere(it)).map(|it| asked_at(it)).max();
+    let is_made_up_for =
+        |it: &Backup| backup::ended(it) == Some(false) && last_elsewhere.is_some_and(|last| asked_at(it) <= last);
+    backups.iter().filter(|it| !is_elsewhere(it) && !is_made_up_for(it)).cloned().collect()
+}
+
+/// What the status says of the backups. Where there is none, what it said before stays, unless that may be of another archive.
+pub(crate) fn summary(cluster: &Cluster, observed: &Observed, before: Option<BackupSummary>) -> Option<BackupSummary> {
+    let Some(all) = &observed.backups else { return before };
+    let backups = of_this_archive(cluster, observed, all);
+    summary_of(&backups).or(before.filter(|_| backups.len() == all.len()))
+}
+
+fn summary_of(backups: &[Arc<Backup>]) -> Option<BackupSummary> {
     let completed = completed(backups);
     let (last_time, last) = completed.first()?;
     let (oldest, _) = completed.last()?;
@@ -177,7 +196,8 @@ pub(crate) fn judge(cluster: &Cluster, observed: &Observed, now: Timestamp) -> V
         let unknown = Verdict { kind: ConditionType::BackupHealthy, status: None, reason: Reason::Unknown, message };
         return vec![unknown, archiving(cluster, observed)];
     };
-    let mut verdicts = vec![healthy(plan, backups, now), archiving(cluster, observed)];
+    let mut verdicts =
+        vec![healthy(plan, &of_this_archive(cluster, observed, backups), now), archiving(cluster, observed)];
     verdicts.extend(drills::judge(plan, backups, now));
     verdicts
 }
@@ -358,6 +378,32 @@ mod tests {
             made("last", "2026-11-26T02:00:00Z", true),
         ];
         assert_eq!(surplus(&plan(", retention: {maxAge: 30d}"), &all, at("2031-01-01T00:00:00Z")), ["old"]);
+    }
+
+    #[test]
+    fn a_backup_counts_only_for_the_archive_that_it_is_in() {
+        let spec = "{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: a}}}}";
+        let (first, second) = (cluster(spec), cluster(&spec.replace("name: a", "name: b")));
+        let mut resource = crate::fixture::resource(spec);
+        let formation = serde_json::json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
+        resource.status = serde_json::from_value(serde_json::json!({"formation": formation})).unwrap();
+        let mut failed = made("failed", "2026-11-25T02:00:00Z", true);
+        let complete = &mut Arc::make_mut(&mut failed).status.as_mut().unwrap().conditions[0];
+        (complete.status, complete.reason) = ("False".to_owned(), Reason::BackupFailed.as_str().to_owned());
+        let unmarked = made("last", "2026-11-26T02:00:00Z", true);
+        let mut marked = Arc::clone(&unmarked);
+        Arc::make_mut(&mut marked).status.as_mut().unwrap().archive = archive_mark::of_spec(&resource, &first);
+        let mut observed =
+            Observed { resource: Some(resource), backups: Some(vec![failed, marked]), ..Observed::default() };
+        let now = at("2026-11-26T03:00:00Z");
+        assert_eq!(judge(&first, &observed, now)[0].reason, Reason::BackupCompleted);
+        let before = summary(&first, &observed, None);
+        assert!(before.is_some());
+        assert_eq!(judge(&second, &observed, now)[0].reason, Reason::NoBackup);
+        assert!(summary(&second, &observed, before).is_none());
+        // An earlier operator has made it.
+        observed.backups = Some(vec![unmarked]);
+        assert_eq!(judge(&second, &observed, now)[0].reason, Reason::BackupCompleted);
     }
 
     #[test]

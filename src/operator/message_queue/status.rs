@@ -55,7 +55,7 @@ pub(crate) fn of(
         shards: view.map(|view| shards(&view.shards)).or(before.shards),
         messages: view.map(|view| big(view.messages)).or(before.messages),
         queues: view.map(|view| big(view.queues)).or(before.queues),
-        backup: backups::summary(observed).or(before.backup),
+        backup: backups::summary(cluster, observed, before.backup),
         restored: restored(observed).or(before.restored),
         endpoints: endpoints::of(&plan.as_led_to(cluster), observed, plan.scale.replicas),
         binding: Some(Binding { name: names::default_user_secret(&cluster.name) }),

@@ -32,7 +32,7 @@ fn credentials(source: &ArchiveSource) -> &'static [&'static str] {
 }
 
 /// Where the cluster is archived.
-pub(super) fn archive(cluster: &Cluster) -> Option<ArchiveConfiguration> {
+pub(crate) fn archive(cluster: &Cluster) -> Option<ArchiveConfiguration> {
     let backup = cluster.backup.as_ref()?;
     let configuration = configuration(&backup.source, cluster.archive_folder(), &ARCHIVE)?;
     Some(ArchiveConfiguration { most_bytes_a_second: backup.bandwidth, ..configuration })

@@ -39,6 +39,7 @@ use crate::{
     objects::{Kind, Object},
 };
 
+pub(crate) use archives::archive;
 pub(crate) use default_user_secret::{AUTHORITIES_KEY, BINDING_TYPE, Binding, binding_entries};
 pub(crate) use pod_disruption_budget::budget;
 pub(crate) use stateful_set::input;
