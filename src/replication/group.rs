@@ -33,6 +33,7 @@ use crate::{
     log::{GroupLog, KeptEntry},
     machine::{Host, Machine, lock},
     network::{self, Network, Transport},
+    outgoing::Outgoing,
     snapshot::{FULL_RETRY, SnapshotFile},
     store::Store,
     task,
@@ -53,6 +54,8 @@ const HEARD_WITHIN: Duration = Duration::from_secs(2);
 const SNAPSHOT_AFTER_ENTRIES: u64 = 16_384;
 /// Or this many for each MiB of its last snapshot, so that what a snapshot costs is spread over more of them.
 const SNAPSHOT_AFTER_ENTRIES_A_MIB: u64 = 1024;
+/// A log may have this many entries beyond that for a snapshot that is on its way to another replica.
+const ENTRIES_HELD: u64 = 262_144;
 
 /// How quickly a group notices that a member is gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -195,6 +198,8 @@ pub struct Group<M: Machine> {
     leadership: watch::Receiver<Leadership>,
     /// A snapshot that comes in by pieces.
     incoming: Mutex<Incoming>,
+    /// Snapshots that are on their way to others.
+    outgoing: Outgoing,
     /// Held while the log is kept short.
     upkeep: tokio::sync::Mutex<Upkeep>,
     /// The last index that was asked to be purged.
@@ -247,10 +252,11 @@ impl<M: Machine> Group<M> {
         #[cfg(feature = "simulation")]
         crate::simulation::Opened { node, group: id, pristine: log.index().is_pristine() }.note();
         let snapshot = store.snapshot(id);
+        let outgoing = Outgoing::default();
         let begun = async {
             let parts = (machine.clone(), log.clone(), snapshot.clone(), store.pages());
             let host = blocking(move || Host::new(parts.0, parts.1, parts.2, parts.3)).await?;
-            let network = Network { group: id, transport, log: log.clone() };
+            let network = Network { group: id, transport, log: log.clone(), outgoing: outgoing.clone() };
             let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;
             // Openraft tells of no members until its task has run, which it has once it answers anything.
             raft.is_initialized().await.map_err(io::Error::other)?;
@@ -278,6 +284,7 @@ impl<M: Machine> Group<M> {
             store,
             leadership,
             incoming,
+            outgoing,
             upkeep,
             purged_to,
             clock: Mutex::default(),
@@ -737,6 +744,8 @@ impl<M: Machine> Group<M> {
     /// Keeps the log short and the journal small: makes a snapshot where the log has grown, or holds a segment that is
     /// old; writes again what is needed of segments before `clean_before`. To be called a few times a second.
     ///
+    /// Entries behind a snapshot that is on its way to another replica stay, as long as the journal and memory can spare that.
+    ///
     /// # Errors
     ///
     /// The journal failed, or an entry that is needed cannot be read.
@@ -747,27 +756,32 @@ impl<M: Machine> Group<M> {
         }
         let current = self.store.journal().current_segment();
         self.log.refresh(current)?;
-        let (grown, holds, entries) = {
+        let (grown, oldest, entries) = {
             let index = self.log.index();
-            let held_before = clean_before.max(current.saturating_sub(SEGMENTS_HELD));
-            let holds = index.oldest_segment().is_some_and(|oldest| oldest < held_before);
-            (index.appended_bytes(), holds, index.len())
+            (index.appended_bytes(), index.oldest_segment(), index.len() as u64)
         };
+        let is_in_the_way = oldest.is_some_and(|oldest| oldest < clean_before);
+        let holds = is_in_the_way || oldest.is_some_and(|oldest| oldest < current.saturating_sub(SEGMENTS_HELD));
         let much = grown.saturating_sub(upkeep.snapshot_at) >= SNAPSHOT_AFTER_BYTES.max(self.snapshot.size());
         let many = SNAPSHOT_AFTER_ENTRIES.max((self.snapshot.size() >> 20) * SNAPSHOT_AFTER_ENTRIES_A_MIB);
         // Where a majority is away nothing is committed, and what holds the segment stays: its state is on the disk already.
-        let has_changed = {
+        let (snapshot, has_changed) = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
-            now.snapshot < now.last_applied
+            (now.snapshot.map_or(0, |id| id.index), now.snapshot < now.last_applied)
         };
-        if has_changed && (much || holds || entries as u64 >= many) {
+        // Cleaning comes first, so that the journal takes no more for another replica than it may anyway.
+        let can_spare = !is_in_the_way && entries < many + ENTRIES_HELD && !self.store.is_short_of_space();
+        let sent = self.outgoing.earliest(self.purged_to.load(Ordering::Relaxed), tokio::time::Instant::now());
+        let held_after = sent.filter(|sent| can_spare && *sent < snapshot);
+        // No snapshot shortens a log that is held: one would be made at each upkeep.
+        let is_long = held_after.is_none() && (holds || entries >= many);
+        if has_changed && (much || is_long) {
             upkeep.snapshot_at = grown;
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         }
-        let snapshot = self.raft.metrics().borrow_watched().snapshot;
         let keep = if holds { 0 } else { ENTRIES_KEPT };
-        let upto = snapshot.map_or(0, |applied| applied.index.saturating_sub(keep));
+        let upto = snapshot.saturating_sub(keep).min(held_after.unwrap_or(u64::MAX));
         if self.purged_to.fetch_max(upto, Ordering::Relaxed) < upto {
             self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
         }

@@ -13,6 +13,7 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
+use tokio::time::Instant;
 
 use crate::{
     codec,
@@ -20,6 +21,7 @@ use crate::{
     election::VOTE_TIMEOUT,
     log::{GroupLog, KeptEntry},
     log_index,
+    outgoing::Outgoing,
     state::Saved,
     types::{GroupId, NodeId, Snapshot, Types, Vote},
 };
@@ -90,11 +92,13 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) log: GroupLog,
+    pub(crate) outgoing: Outgoing,
 }
 
 impl Network {
     fn connection(&self, target: NodeId, lane: Lane) -> Connection {
-        Connection { group: self.group, target, lane, transport: self.transport.clone(), log: self.log.clone() }
+        let (transport, log, outgoing) = (self.transport.clone(), self.log.clone(), self.outgoing.clone());
+        Connection { group: self.group, target, lane, transport, log, outgoing }
     }
 }
 
@@ -117,6 +121,7 @@ pub(crate) struct Connection {
     lane: Lane,
     transport: Arc<dyn Transport>,
     log: GroupLog,
+    outgoing: Outgoing,
 }
 
 impl Connection {
@@ -270,11 +275,16 @@ impl RaftNetworkV2<Types> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        tokio::select! {
+        let sending = self.outgoing.begin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
+        let answer = tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = self.send_snapshot(&vote, &snapshot) => sent.map_err(StreamingError::from),
+        };
+        if answer.is_ok() {
+            sending.arrived(Instant::now());
         }
+        answer
     }
 
     async fn transfer_leader(
@@ -344,7 +354,14 @@ mod tests {
         state.write_at(&vec![0; 5 * CHUNK], 0).unwrap();
 
         let transport = Arc::new(Patience::default());
-        let to = Connection { group: 1, target: 2, lane: Lane::Bulk, transport: transport.clone(), log };
+        let to = Connection {
+            group: 1,
+            target: 2,
+            lane: Lane::Bulk,
+            transport: transport.clone(),
+            log,
+            outgoing: Outgoing::default(),
+        };
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, 1)), last_membership: StoredMembership::default() };
         let snapshot = Snapshot { meta, snapshot: Saved::new(state, 0, 5 * CHUNK as u64) };
         to.send_snapshot(&vote(1, 1, true), &snapshot).await.unwrap();
