@@ -7,6 +7,7 @@ mod partings;
 mod secrets;
 mod told;
 mod verifications;
+mod widening;
 
 use std::{sync::Arc, time::Duration};
 

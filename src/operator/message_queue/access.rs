@@ -39,6 +39,6 @@ pub(super) fn meanwhile(old: &ListenerPort, new: &ListenerPort, lacks_tls: bool)
 }
 
 /// Whether a list of who may come surely lets nobody in whom the old one does not. An empty one lets everybody in.
-fn is_within<T: PartialEq>(new: &[T], old: &[T]) -> bool {
+pub(super) fn is_within<T: PartialEq>(new: &[T], old: &[T]) -> bool {
     old.is_empty() || (!new.is_empty() && new.iter().all(|peer| old.contains(peer)))
 }

@@ -29,10 +29,12 @@ pub(crate) struct Written {
 }
 
 /// Writes what differs, and gives what was written. What is refused of that which brokers' pods can do without is noted, and
-/// keeps nothing else from being done; but no listener is exposed before the NetworkPolicy says who may come.
+/// keeps nothing else from being done; but no listener is exposed before the NetworkPolicy says who may come. One that
+/// is held does not: it has the peers of before for a listener.
 pub(crate) async fn write(
     cluster: &Cluster,
     objects: &[Object],
+    is_policy_held: bool,
     observed: &Observed,
     context: &Context,
     setback: &mut Option<Trouble>,
@@ -54,7 +56,7 @@ pub(crate) async fn write(
             awaits_policy &= object.kind != Kind::NetworkPolicy;
             continue;
         }
-        if awaits_policy && exposes(cluster, object, there.as_ref()) {
+        if (awaits_policy || is_policy_held) && exposes(cluster, object, there.as_ref()) {
             continue;
         }
         let write = one(&cluster.namespace, object, there.as_ref(), context);

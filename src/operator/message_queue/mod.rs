@@ -38,6 +38,7 @@ pub(crate) mod update;
 mod validate;
 mod verdict;
 mod volumes;
+mod widening;
 mod zones;
 
 pub(crate) use reclaim::let_go;
@@ -164,9 +165,10 @@ async fn write_and_act(
     context: &Context,
     done: &mut Done,
 ) -> Result<Vec<Written>, ReconcileError> {
-    // First, and whatever becomes of the writes: the policy may let more in where a listener is exposed no more.
+    // First, and whatever becomes of the writes: a listener that is to be exposed no more waits for nothing.
     done.setback = surplus::remove(Kind::Service, resource, observed, objects, context).await.or(done.setback.take());
-    let written = match apply::write(cluster, objects, observed, context, &mut done.setback).await {
+    let is_policy_held = widening::held(&plan.listeners, objects, observed).is_some();
+    let written = match apply::write(cluster, objects, is_policy_held, observed, context, &mut done.setback).await {
         Ok(written) => written,
         Err(error) => {
             act::look_after(resource, cluster, observed, plan, context, done).await;
@@ -174,8 +176,12 @@ async fn write_and_act(
         }
     };
     if written.is_empty() {
-        let refused = surplus::remove(Kind::NetworkPolicy, resource, observed, objects, context).await;
-        done.setback = refused.or(done.setback.take());
+        // Without a policy everybody comes in by a Service that was to let fewer in.
+        let policy_stays = cluster.network_policy.is_none() && widening::lagging(objects, observed).next().is_some();
+        if !policy_stays {
+            let refused = surplus::remove(Kind::NetworkPolicy, resource, observed, objects, context).await;
+            done.setback = refused.or(done.setback.take());
+        }
         act::carry_out(resource, cluster, observed, plan, context, done).await?;
     }
     Ok(written)

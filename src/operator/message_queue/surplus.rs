@@ -25,6 +25,15 @@ pub(crate) struct Surplus {
     object: DynamicObject,
 }
 
+impl Surplus {
+    /// The object, where it is of this kind and not planned.
+    pub(super) fn going(&self, kind: Kind, planned: &[Object]) -> Option<&DynamicObject> {
+        let name = self.object.name_any();
+        let is_planned = planned.iter().any(|planned| planned.kind == kind && planned.name == name);
+        (self.kind == kind && !is_planned).then_some(&self.object)
+    }
+}
+
 /// The cluster's own objects of the kinds that come and go with its spec, but for those that are wanted.
 pub(crate) async fn read(
     context: &Context,
@@ -65,11 +74,9 @@ pub(crate) async fn remove(
 ) -> Option<Trouble> {
     let namespace = resource.namespace().unwrap_or_default();
     let mut refused = None;
-    for Surplus { object, .. } in observed.surplus.iter().filter(|surplus| surplus.kind == kind) {
+    for surplus in &observed.surplus {
+        let Some(object) = surplus.going(kind, planned) else { continue };
         let (name, title) = (object.name_any(), format!("{} {}", kind.as_str(), object.name_any()));
-        if planned.iter().any(|planned| planned.kind == kind && planned.name == name) {
-            continue;
-        }
         let preconditions = Preconditions { uid: object.uid(), resource_version: None };
         let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
         let removal = async {

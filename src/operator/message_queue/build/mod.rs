@@ -34,6 +34,7 @@ use crate::{
         dereference::Observed,
         plan::Plan,
         scale::led_to_while_stopped,
+        widening,
     },
     names,
     objects::{Kind, Object},
@@ -74,17 +75,22 @@ pub(crate) fn objects(
         Object::new(Kind::Service, names::nodes_service(name), &nodes_service::nodes_service(cluster))?,
         Object::new(Kind::Service, names::client_service(name), &client_service::client_service(led_to))?,
     ]);
-    // Before the Services of exposed listeners, which wait for it.
-    if let Some(policy) = &cluster.network_policy {
-        let policy = network_policy::network_policy(led_to, policy, plan.operator_namespace.as_deref());
-        objects.push(Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
-    }
+    let before_exposed = objects.len();
     let brokers = match plan.scale.replicas {
         0 => led_to_while_stopped(&observed.claims),
         brokers => brokers,
     };
     for (name, service) in exposed_services::exposed_services(led_to, brokers) {
         objects.push(Object::new(Kind::Service, name, &service)?);
+    }
+    if let Some(policy) = &cluster.network_policy {
+        let mut let_in = led_to.clone();
+        if let Some(held) = widening::held(&led_to.listeners, &objects, observed) {
+            let_in.listeners = held;
+        }
+        let policy = network_policy::network_policy(&let_in, policy, plan.operator_namespace.as_deref());
+        // Before the Services of exposed listeners, which wait for it.
+        objects.insert(before_exposed, Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
     }
     objects.extend([
         Object::new(

@@ -1,0 +1,78 @@
+//! One edit that lets more in by the NetworkPolicy, and fewer by a Service that is refused.
+
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{
+    MINUTE,
+    api_server::{ApiServer, Weather},
+    refusal, under,
+};
+
+const POLICY: &str = "networkpolicies/orders";
+
+fn blocks(blocks: &[&str]) -> Value {
+    blocks.iter().map(|cidr| json!({"ipBlock": {"cidr": cidr}})).collect()
+}
+
+fn ask_for(server: &ApiServer, from: &[&str], expose: &Value) {
+    let listener = json!({"name": "amqp", "protocol": "amqp", "port": 5672, "from": blocks(from), "expose": expose});
+    server.ask_for("listeners", json!([listener]));
+}
+
+/// Whom the policy lets come to the listener.
+fn let_in(server: &ApiServer) -> Value {
+    server.object(POLICY).unwrap()["spec"]["ingress"][0]["from"].clone()
+}
+
+fn refuse_service(server: &ApiServer) {
+    server.set(Weather::RefusesOne("services/orders-ext-amqp", refusal(422, "it is to stay as it is")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policy_lets_fewer_in_but_not_more_while_a_service_of_the_listener_is_refused() {
+    let fewer = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["10.40.0.0/16"], "eachBroker": true});
+    for expose in [Value::Null, json!({"type": "ClusterIP"}), fewer] {
+        let server = ApiServer::new(Weather::Fine);
+        let before = ["10.20.0.0/16", "10.30.0.0/16"];
+        ask_for(&server, &before, &json!({"type": "LoadBalancer"}));
+        under(&server, async {
+            sleep(MINUTE).await;
+            refuse_service(&server);
+            ask_for(&server, &[], &expose);
+            sleep(2 * MINUTE).await;
+            assert_eq!(let_in(&server), blocks(&before), "everybody comes in from outside");
+            assert!(!server.has("services/orders-ext0-amqp"), "it is opened under the policy of before");
+
+            ask_for(&server, &["10.20.0.0/16"], &expose);
+            sleep(2 * MINUTE).await;
+            assert_eq!(let_in(&server), blocks(&["10.20.0.0/16"]));
+
+            ask_for(&server, &[], &expose);
+            server.set(Weather::Fine);
+            sleep(3 * MINUTE).await;
+            assert_eq!(let_in(&server), Value::Null, "it goes on by itself");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policy_is_not_taken_away_while_a_service_that_leads_in_from_outside_is_refused() {
+    for expose in [Value::Null, json!({"type": "ClusterIP"})] {
+        let server = ApiServer::new(Weather::Fine);
+        ask_for(&server, &["10.20.0.0/16"], &json!({"type": "NodePort"}));
+        under(&server, async {
+            sleep(MINUTE).await;
+            refuse_service(&server);
+            ask_for(&server, &[], &expose);
+            server.ask_for("networkPolicy", json!({"mode": "Disabled"}));
+            sleep(2 * MINUTE).await;
+            assert!(server.has(POLICY), "everybody comes in from outside");
+            server.set(Weather::Fine);
+            sleep(3 * MINUTE).await;
+            assert!(!server.has(POLICY), "it goes on by itself");
+        })
+        .await;
+    }
+}

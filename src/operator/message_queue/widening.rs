@@ -1,0 +1,63 @@
+//! One edit can let more in by the NetworkPolicy and fewer by a Service. The new policy with the old Service would let in whom
+//! neither spec does: so the policy lets nobody new come to a listener until its Services are as they are planned. Pure.
+
+use ferrymq_api::ListenerPort;
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use kube::api::DynamicObject;
+use serde_json::Value;
+
+use crate::{
+    message_queue::{access::is_within, dereference::Observed},
+    objects::{Kind, Object, is_there},
+};
+
+/// The listeners as the policy has them meanwhile; none where it need not wait. Who takes only peers away never waits.
+pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Observed) -> Option<Vec<ListenerPort>> {
+    // Where there is no policy, everybody may come already.
+    let (_, policy) = observed.objects.iter().find(|((kind, _), _)| *kind == Kind::NetworkPolicy)?;
+    let (mut meanwhile, mut waits) = (Vec::new(), false);
+    for listener in listeners {
+        let old = peers(policy, &listener.name);
+        let is_wider = old.as_ref().is_none_or(|old| !is_within(&listener.from, old));
+        if is_wider && lagging(planned, observed).any(|service| leads_to(service, &listener.name)) {
+            waits = true;
+            // One that the policy has no rule for gets none yet.
+            if let Some(old) = old {
+                let mut held = listener.clone();
+                held.from = old;
+                meanwhile.push(held);
+            }
+        } else {
+            meanwhile.push(listener.clone());
+        }
+    }
+    waits.then_some(meanwhile)
+}
+
+/// The Services that lead in from outside, and are yet to be changed or taken away.
+pub(super) fn lagging<'a>(planned: &'a [Object], observed: &'a Observed) -> impl Iterator<Item = &'a DynamicObject> {
+    let changed = planned.iter().filter(|object| object.kind == Kind::Service).filter_map(move |object| {
+        let there = observed.objects.get(&(Kind::Service, object.name.clone()))?;
+        let is_as_planned = serde_json::to_value(there).is_ok_and(|there| is_there(&object.value, &there));
+        (!is_as_planned).then_some(there)
+    });
+    let going = observed.surplus.iter().filter_map(move |surplus| surplus.going(Kind::Service, planned));
+    changed.chain(going).filter(|service| {
+        matches!(service.data.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
+    })
+}
+
+/// Whom a policy lets come to a listener, which is everybody where the list is empty; none where it has no rule for it.
+fn peers(policy: &DynamicObject, listener: &str) -> Option<Vec<NetworkPolicyPeer>> {
+    let rules = policy.data.pointer("/spec/ingress")?.as_array()?;
+    let rule = rules.iter().find(|rule| rule.pointer("/ports/0/port").and_then(Value::as_str) == Some(listener))?;
+    match rule.get("from") {
+        Some(from) => serde_json::from_value(from.clone()).ok(),
+        None => Some(Vec::new()),
+    }
+}
+
+fn leads_to(service: &DynamicObject, listener: &str) -> bool {
+    let mut ports = service.data.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
+    ports.any(|port| port.get("targetPort").and_then(Value::as_str) == Some(listener))
+}
