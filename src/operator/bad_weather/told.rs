@@ -4,21 +4,23 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use ferrymq_admin_api::{
-    AdminError, InMemory, InMemoryAnswer, InMemoryCall, NewUser, Owner, Phase, Reason as Refusal, UserDeclared,
-    UserView, routes,
+    AdminError, InMemory, InMemoryAnswer, InMemoryCall, NewUser, Owner, Phase, Reason as Refusal, UserDeclaration,
+    UserDeclared, UserView, routes,
 };
 use ferrymq_api::{ConditionType, Reason};
 use http::{Method, StatusCode};
+use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
     MINUTE,
     api_server::{ApiServer, Weather},
-    refusal, says, under,
+    condition, refusal, says, under,
 };
 use crate::{
     fixture::{node, shard, user_resource, view},
+    links::secret_text,
     model::answered_by,
     names::{BACKUP_FINALIZER, USER_FINALIZER},
 };
@@ -314,4 +316,55 @@ async fn a_password_that_is_made_anew_is_told_only_once_it_is_written() {
         assert!(after.len() == 1 && !before.contains(&after[0]));
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_whose_permissions_cannot_be_gets_its_new_password_and_keeps_those_of_before() {
+    let before = json!([{"virtualHost": "/", "configure": "", "write": "", "read": "^orders"}]);
+    for (permission, reason) in [
+        (json!({"virtualHost": "missing", "read": ".*"}), Reason::VirtualHostNotFound),
+        (json!({"virtualHost": "/", "read": "("}), Reason::Invalid),
+    ] {
+        let server = ApiServer::new(Weather::Fine);
+        server.keep_formed(|_| {});
+        let mut user = serde_json::to_value(user_resource("{cluster: orders}")).unwrap();
+        user["metadata"]["finalizers"] = json!([USER_FINALIZER]);
+        user["spec"]["permissions"] = json!([permission]);
+        let owner = json!({"name": "shop/billing", "uid": user["metadata"]["uid"]});
+        server.keep("/apis/ferrymq.io/v1alpha1/namespaces/shop/users/billing", user);
+        // The broker has the password of a Secret that was deleted.
+        let had =
+            json!({"name": "billing", "declared": {"owner": owner, "passwordVersion": "old", "permissions": before}});
+        let taken = Arc::new(Mutex::new(Vec::<UserDeclaration>::new()));
+        let of_broker = Arc::clone(&taken);
+        let answer = move |call: &InMemoryCall| {
+            let mut taken = of_broker.lock().unwrap();
+            let mut has = had.clone();
+            if let Some(last) = taken.last() {
+                has["declared"]["passwordVersion"] = json!(last.password_version);
+            }
+            match call.route {
+                routes::USERS_AFTER => Some(json!({"users": [has]})),
+                routes::USER if call.method == Method::PUT => {
+                    let declared: UserDeclaration = serde_json::from_slice(&call.body).unwrap();
+                    if declared.permissions.iter().any(|permission| permission.virtual_host != "/") {
+                        return Some(json!(AdminError::new(Refusal::NotFound, "there is no such virtual host")));
+                    }
+                    taken.push(declared);
+                    Some(has)
+                }
+                _ => None,
+            }
+        };
+        with_broker(&server, answer, async {
+            sleep(10 * MINUTE).await;
+            let told = taken.lock().unwrap().clone();
+            assert_eq!(told.len(), 1, "the old password counts, or the new one is told again and again");
+            assert_eq!(json!(told[0].permissions), before);
+            let secret: Secret = serde_json::from_value(server.object("secrets/orders-user-billing").unwrap()).unwrap();
+            assert_eq!(secret_text(&secret, "password").as_ref(), Some(&told[0].password));
+            assert_eq!(condition(&server.object("users/billing").unwrap(), ConditionType::Ready).0, reason.as_str());
+        })
+        .await;
+    }
 }

@@ -1,6 +1,6 @@
 //! What is done for a user: its Secret, and what the broker is told by its admin API.
 
-use ferrymq_admin_api::{CallError, Reason as Refusal, UserRemoval, UserView};
+use ferrymq_admin_api::{CallError, Reason as Refusal, UserDeclaration, UserRemoval, UserView};
 use ferrymq_api::{CheckedUser, User, UserDeletionPolicy};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{ResourceExt, runtime::events::EventType};
@@ -15,7 +15,7 @@ use crate::{
         dereference::Observed,
         links::UserLink,
         orphans::BETWEEN_OWNERS,
-        plan::{Declare, Plan, Why},
+        plan::{Declare, Plan, Why, only_password},
     },
 };
 
@@ -65,7 +65,35 @@ pub(crate) async fn carry_out(
             context.tell(resource, EventType::Normal, reason, "Declare", note).await;
             declare.then
         }
-        Err(error) => refused(user, &error),
+        Err(error) => {
+            let outcome = refused(user, &error);
+            if matches!(outcome, Plan::Invalid(_) | Plan::VirtualHostNotFound(_))
+                && let Some(declaration) = only_password(user, observed, &declare.declaration)
+            {
+                tell_password(resource, user, link, &declaration, context).await;
+            }
+            outcome
+        }
+    }
+}
+
+/// Tells the password of a user whose permissions were refused. That refusal is what the status says, and is tried again.
+async fn tell_password(
+    resource: &User,
+    user: &CheckedUser,
+    link: &UserLink,
+    declaration: &UserDeclaration,
+    context: &Context,
+) {
+    let (name, cluster) = (&user.name, &user.cluster);
+    let outcome = link.client.declare_user(declaration).await;
+    context.user_links.forget(&user.namespace, cluster);
+    match outcome {
+        Ok(_) => {
+            let note = format!("user {name} of cluster {cluster} has its new password, and the permissions of before");
+            context.tell(resource, EventType::Normal, "PasswordChanged", "Declare", note).await;
+        }
+        Err(error) => tracing::warn!(%cluster, user = %name, error = %chain(&error), "the old password still counts"),
     }
 }
 
@@ -138,7 +166,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use bytes::Bytes;
-    use ferrymq_admin_api::{AdminError, InMemory, InMemoryAnswer, InMemoryCall, Owner, UserDeclaration};
+    use ferrymq_admin_api::{AdminError, InMemory, InMemoryAnswer, InMemoryCall, Owner};
     use http::{Method, StatusCode};
 
     use super::*;

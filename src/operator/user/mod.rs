@@ -17,12 +17,13 @@ use ferrymq_api::{CheckedUser, User};
 use kube::runtime::controller::Action;
 
 use crate::{
+    cluster_state::ClusterState,
     context::{Context, Step},
     error::ReconcileError,
     finalizers,
     message_queue::setback,
     names::USER_FINALIZER,
-    user::plan::Plan,
+    user::{dereference::Observed, plan::Plan},
 };
 
 /// How often a user is looked at whose broker has what it asks for: watches tell of what it depends on.
@@ -48,21 +49,12 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
         Ok(user) => user,
         Err(invalid) => {
             status::publish(&resource, None, &Plan::Invalid(invalid.to_string()), context).await?;
-            return Ok(Step::Done(Action::requeue(SLOW)));
+            return follow_password(&resource, context).await;
         }
     };
     let observed = dereference::read(&user, context).await?;
-    let (plan, refusal) = match plan::next(&user, &observed) {
-        Plan::WriteBinding(secret) => {
-            let Err(error) = apply::write_binding(&resource, &user, &secret, &observed, context).await else {
-                return Ok(Step::Done(Action::requeue(AT_ONCE)));
-            };
-            // Somebody wrote it a moment ago, perhaps with another password: it is read again first.
-            let is_overtaken = error.is_conflict() && context.backoff.failures(&user.uid).is_none();
-            let Some(trouble) = setback::of(&error).filter(|_| !is_overtaken) else { return Err(error) };
-            (plan::despite(&user, &observed, Plan::BindingRefused(trouble)), Some(error))
-        }
-        plan => (plan, None),
+    let Some((plan, refusal)) = bind(&resource, &user, &observed, context).await? else {
+        return Ok(Step::Done(Action::requeue(AT_ONCE)));
     };
     if plan.needs_finalizer() && !finalizers::has(&resource, USER_FINALIZER) {
         // Before anything is made in the broker, and again after `kubectl replace`: else a resource could go and leave it behind.
@@ -75,6 +67,50 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
         return Err(error);
     }
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })
+}
+
+/// Writes the Secret for clients where that is due, and gives nothing then. Else gives what is to be done, and why that Secret
+/// was not written.
+async fn bind(
+    resource: &User,
+    user: &CheckedUser,
+    observed: &Observed,
+    context: &Context,
+) -> Result<Option<(Plan, Option<ReconcileError>)>, ReconcileError> {
+    match plan::next(user, observed) {
+        Plan::WriteBinding(secret) => {
+            let Err(error) = apply::write_binding(resource, user, &secret, observed, context).await else {
+                return Ok(None);
+            };
+            // Somebody wrote it a moment ago, perhaps with another password: it is read again first.
+            let is_overtaken = error.is_conflict() && context.backoff.failures(&user.uid).is_none();
+            let Some(trouble) = setback::of(&error).filter(|_| !is_overtaken) else { return Err(error) };
+            Ok(Some((plan::despite(user, observed, Plan::BindingRefused(trouble)), Some(error))))
+        }
+        plan => Ok(Some((plan, None))),
+    }
+}
+
+/// The spec cannot be. Where that is for its permissions alone, a user that the broker has keeps those of before, and gets its new
+/// password: one that has leaked cannot wait.
+async fn follow_password(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
+    let rest = Step::Done(Action::requeue(SLOW));
+    let mut named = resource.clone();
+    named.spec.permissions.clear();
+    let Ok(user) = CheckedUser::check(&named) else { return Ok(rest) };
+    let observed = dereference::read(&user, context).await?;
+    let Some(user) = plan::as_permitted(&user, &observed) else {
+        let is_silent = matches!(observed.cluster, ClusterState::Formed(_)) && observed.link.is_none();
+        return Ok(if is_silent { Step::Waits } else { rest });
+    };
+    let Some((plan, refusal)) = bind(resource, &user, &observed, context).await? else {
+        return Ok(Step::Done(Action::requeue(AT_ONCE)));
+    };
+    let outcome = apply::carry_out(resource, &user, &observed, plan, context).await;
+    if let Some(error) = refusal {
+        return Err(error);
+    }
+    Ok(if matches!(outcome, Plan::Settled | Plan::Paused(_)) { rest } else { Step::Waits })
 }
 
 /// The resource is being deleted: does with the user as its policy says, and drops the finalizer. Where the cluster is gone

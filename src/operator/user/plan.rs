@@ -178,14 +178,46 @@ fn has_it(user: &CheckedUser, observed: &Observed) -> bool {
 
 /// Other permissions for a user that the broker has, with the password that it has: what is taken away must not wait for a Secret.
 fn only_permissions(user: &CheckedUser, observed: &Observed) -> Option<Plan> {
-    let declared = observed.view.as_ref()?.declared.as_ref()?;
+    let declared = in_force(user, observed)?;
     // Of the version that it keeps a broker does not look at the text. Should it keep another by now, nobody knows this one.
     let kept = Password { text: random(MADE), version: declared.password_version.clone() };
     let declaration = declaration(user, &kept);
-    let is_due = has_it(user, observed) && !kept.version.is_empty() && declaration.permissions != declared.permissions;
+    let is_due = declaration.permissions != declared.permissions;
     is_due.then(|| {
         Plan::Declare(Box::new(Declare { declaration, why: Why::Permissions, stale_owner: None, then: Plan::Settled }))
     })
+}
+
+/// What the broker has of this very user, where a password of it counts.
+fn in_force<'a>(user: &CheckedUser, observed: &'a Observed) -> Option<&'a UserDeclared> {
+    let declared = observed.view.as_ref()?.declared.as_ref()?;
+    (has_it(user, observed) && !declared.password_version.is_empty()).then_some(declared)
+}
+
+/// The new password of a declaration that was refused, with the permissions that the broker has: an old password must not count
+/// until the spec is mended.
+pub(crate) fn only_password(
+    user: &CheckedUser,
+    observed: &Observed,
+    refused: &UserDeclaration,
+) -> Option<UserDeclaration> {
+    let declared = in_force(user, observed)?;
+    let is_due = declared.password_version != refused.password_version && declared.permissions != refused.permissions;
+    is_due.then(|| UserDeclaration { permissions: declared.permissions.clone(), ..refused.clone() })
+}
+
+/// A user with the permissions that the broker has of it; none where no password of it counts there.
+pub(crate) fn as_permitted(user: &CheckedUser, observed: &Observed) -> Option<CheckedUser> {
+    let permission = |permission: &Permission| ferrymq_api::PermissionSpec {
+        virtual_host: permission.virtual_host.clone(),
+        configure: permission.configure.clone(),
+        write: permission.write.clone(),
+        read: permission.read.clone(),
+    };
+    let declared = in_force(user, observed)?;
+    let mut permitted = user.clone();
+    permitted.permissions = declared.permissions.iter().map(permission).collect();
+    Some(permitted)
 }
 
 /// What is to be done first about the Secret for the user's clients.
