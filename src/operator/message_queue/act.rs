@@ -238,11 +238,6 @@ fn credentials_version(observed: &Observed, members: Option<(usize, u64)>) -> Op
 /// an earlier try may have done that with another password; after it was found on retained volumes, after somebody changed the
 /// Secret, and when it has other members. Whoever was let in by a `User` that went meanwhile is let in no more.
 async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
-    // What the Secret lacks is made up: nobody could log in with it before it is written.
-    let secret = observed.secret(&names::default_user_secret(&resource.name_any()));
-    if !secret.is_some_and(|secret| ["username", "password"].iter().all(|key| secret_text(&secret, key).is_some())) {
-        return;
-    }
     let members = observed
         .view
         .as_ref()
@@ -251,6 +246,11 @@ async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context:
     let told = resource.status.as_ref().and_then(|status| status.credentials_version.as_ref());
     // Where the members are not known now, the state of the Secret decides alone.
     if told.is_some_and(|told| told.starts_with(&version)) {
+        return;
+    }
+    // What the Secret lacks is made up: nobody could log in with it before it is written.
+    let secret = observed.secret(&names::default_user_secret(&resource.name_any()));
+    if !secret.is_some_and(|secret| ["username", "password"].iter().all(|key| secret_text(&secret, key).is_some())) {
         return;
     }
     let mut why = None;

@@ -407,7 +407,8 @@ fn is_in_use(resource: &MessageQueue, secret: &Secret) -> bool {
         || controls(resource, secret)
 }
 
-fn controls(resource: &MessageQueue, object: &impl ResourceExt) -> bool {
+/// Whether an object is the cluster's own.
+pub(super) fn controls(resource: &MessageQueue, object: &impl ResourceExt) -> bool {
     controller(object).is_some_and(|owner| Some(&owner.uid) == resource.metadata.uid.as_ref())
 }
 

@@ -13,9 +13,12 @@ use kube::{
 use crate::{
     context::Context,
     error::ReconcileError,
-    message_queue::{dereference::Observed, trouble::Trouble},
+    message_queue::{
+        dereference::{Observed, controls},
+        trouble::Trouble,
+    },
     names,
-    objects::{Kind, Object, controller},
+    objects::{Kind, Object},
 };
 
 /// An object that is not asked for any more.
@@ -51,7 +54,7 @@ pub(crate) async fn read(
         })?;
         // By who owns it: labels can be anybody's.
         let ours = there.items.into_iter().filter(|object| {
-            controller(object).is_some_and(|owner| Some(&owner.uid) == resource.metadata.uid.as_ref())
+            controls(resource, object)
                 && object.metadata.deletion_timestamp.is_none()
                 && !wanted.contains(&(kind, object.name_any()))
         });

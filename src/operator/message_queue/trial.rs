@@ -130,9 +130,7 @@ pub(crate) fn next(
 
 /// Whether a pod stops or is missing, and is about to be made of what the StatefulSet has.
 fn is_one_made_anew(observed: &Observed) -> bool {
-    let replicas = observed.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
-    let replicas = replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or_default();
-    (0..replicas)
+    (0..observed.replicas())
         .filter(|ordinal| !machines::is_away(observed, *ordinal))
         .any(|ordinal| observed.pods.get(&ordinal).is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()))
 }
