@@ -1,13 +1,13 @@
 //! Links to other brokers over TLS: docs/decisions/0013-tls-within-a-cluster.md.
 
-use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use ferrymq_broker::{Listener, Network, Stream};
+use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream};
 use ferrymq_core::{MostPlaces, Places};
 use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, split},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, lookup_host},
     sync::mpsc,
     task::JoinSet,
 };
@@ -29,19 +29,31 @@ pub(crate) struct SecureNetwork {
     pub(crate) complaints: Arc<Complaints>,
 }
 
-impl Network for SecureNetwork {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move {
-            let side = current(&self.side)?;
-            let socket = TcpStream::connect(address).await?;
-            socket.set_nodelay(true)?;
-            match side.dialler.connect(self.name.clone(), socket).await {
-                Ok(socket) => Ok(stream(socket)),
-                Err(error) => {
-                    self.complaints.tell(&format!("no link over TLS to {address}: {error}"));
-                    Err(error)
-                }
+impl SecureNetwork {
+    async fn open(&self, address: &str, found: Vec<SocketAddr>) -> io::Result<Stream> {
+        let side = current(&self.side)?;
+        let socket = TcpStream::connect(found.as_slice()).await?;
+        socket.set_nodelay(true)?;
+        match side.dialler.connect(self.name.clone(), socket).await {
+            Ok(socket) => Ok(stream(socket)),
+            Err(error) => {
+                self.complaints.tell(&format!("no link over TLS to {address}: {error}"));
+                Err(error)
             }
+        }
+    }
+}
+
+impl Network for SecureNetwork {
+    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
+        Box::pin(async move { self.look_up(address).await?.await })
+    }
+
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        Box::pin(async move {
+            let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+            let connecting: Connecting<'a> = Box::pin(self.open(address, found));
+            Ok(connecting)
         })
     }
 }

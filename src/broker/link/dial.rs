@@ -8,6 +8,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_replication::{Lane, NodeId, TransportError, task};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     io::AsyncReadExt,
     task::JoinSet,
@@ -15,12 +16,16 @@ use tokio::{
 };
 
 use super::{
-    Network, Receive, Stream,
+    Connecting, Network, Receive, Stream,
     connection::{Asked, Outgoing, write},
     frame::{self, Hello, Kind},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a link waits for the lookup of a name. A name server that does not answer costs 5 s, for each search domain.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// While no lookup ends, another one begins this often: a single question that was lost costs no more than that.
+const LOOK_UP_AGAIN: Duration = Duration::from_secs(2);
 /// A node that is not there is tried again this often.
 const RETRY: Duration = Duration::from_millis(100);
 const PING: Duration = Duration::from_millis(500);
@@ -141,7 +146,7 @@ async fn keep_up<R: Receive>(
 ) {
     let mut told = String::new();
     loop {
-        let error = match connect(&*network, &address, &hello).await {
+        let error = match link(&*network, &address, &hello).await {
             Ok((socket, theirs)) => {
                 told.clear();
                 serve(&theirs, socket, &slot, receiver.as_deref()).await
@@ -157,9 +162,27 @@ async fn keep_up<R: Receive>(
     }
 }
 
-async fn connect(network: &dyn Network, address: &str, hello: &Hello) -> io::Result<(Stream, Hello)> {
+/// Opens a connection that is kept up. The lookup does not count towards the time for that: where each is slow, none would open.
+async fn link(network: &dyn Network, address: &str, hello: &Hello) -> io::Result<(Stream, Hello)> {
+    let too_late = |_| io::Error::new(io::ErrorKind::TimedOut, "no lookup of its name ends");
+    let connecting = timeout(LOOKUP_TIMEOUT, first_lookup(network, address)).await.map_err(too_late)??;
+    connect(connecting, address, hello).await
+}
+
+/// What the lookup gives that ends first. Earlier ones go on beside later ones.
+async fn first_lookup<'a>(network: &'a dyn Network, address: &'a str) -> io::Result<Connecting<'a>> {
+    let mut lookups = FuturesUnordered::new();
+    loop {
+        lookups.push(network.look_up(address));
+        if let Ok(Some(found)) = timeout(LOOK_UP_AGAIN, lookups.next()).await {
+            return found;
+        }
+    }
+}
+
+async fn connect(connecting: Connecting<'_>, address: &str, hello: &Hello) -> io::Result<(Stream, Hello)> {
     let open = async {
-        let mut socket = network.connect(address).await?;
+        let mut socket = connecting.await?;
         frame::write_hello(&mut socket.output, &Ok(hello.clone())).await?;
         let theirs = frame::read_hello(&mut socket.input).await?;
         if hello.wanted != 0 && theirs.node != hello.wanted {
@@ -236,7 +259,7 @@ async fn read_answers(input: &mut (impl AsyncReadExt + Unpin), out: &Outgoing, a
 
 /// The identity of whoever answers at an address; none where nobody does.
 pub(crate) async fn who_is_at(network: &dyn Network, address: &str, hello: &Hello) -> Option<String> {
-    connect(network, address, hello).await.ok().map(|(_, theirs)| theirs.uuid)
+    connect(network.connect(address), address, hello).await.ok().map(|(_, theirs)| theirs.uuid)
 }
 
 /// Asks a node whose number is not known, over a connection of its own. Gives who answered, too.
@@ -246,7 +269,7 @@ pub(crate) async fn who_is_at(network: &dyn Network, address: &str, hello: &Hell
 /// It is not there, refuses, or does not answer within two seconds.
 pub(crate) async fn ask(network: &dyn Network, address: &str, hello: &Hello, request: Bytes) -> io::Result<Bytes> {
     let exchange = async {
-        let (Stream { mut input, output }, _) = connect(network, address, hello).await?;
+        let (Stream { mut input, output }, _) = connect(network.connect(address), address, hello).await?;
         let (out, waiting) = Outgoing::new();
         let asked = Arc::new(Asked::default());
         let (number, answer) = asked.ask();
@@ -259,4 +282,81 @@ pub(crate) async fn ask(network: &dyn Network, address: &str, hello: &Hello, req
         }
     };
     timeout(CONNECT_TIMEOUT * 5, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        future::pending,
+        sync::atomic::{AtomicBool, Ordering},
+    };
+
+    use tokio::{io::sink, time::sleep};
+
+    use super::*;
+    use crate::link::Lookup;
+
+    /// The first lookup takes one time, and all later ones another.
+    struct Slow {
+        first: Duration,
+        later: Duration,
+        has_looked: AtomicBool,
+        answers: bool,
+    }
+
+    impl Slow {
+        async fn open(&self) -> io::Result<Stream> {
+            if !self.answers {
+                return pending().await;
+            }
+            let mut hello = Vec::new();
+            frame::write_hello(&mut hello, &Ok(Hello::default())).await?;
+            Ok(Stream { input: Box::new(io::Cursor::new(hello)), output: Box::new(sink()) })
+        }
+    }
+
+    impl Network for Slow {
+        fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
+            Box::pin(async move { self.look_up(address).await?.await })
+        }
+
+        fn look_up<'a>(&'a self, _address: &'a str) -> Lookup<'a> {
+            Box::pin(async move {
+                let takes = if self.has_looked.swap(true, Ordering::Relaxed) { self.later } else { self.first };
+                sleep(takes).await;
+                let connecting: Connecting<'a> = Box::pin(self.open());
+                Ok(connecting)
+            })
+        }
+    }
+
+    /// Whether a link is made where lookups take so many seconds, and after how many that is known.
+    async fn attempt(first: u64, later: u64, answers: bool) -> (bool, u64) {
+        let (first, later) = (Duration::from_secs(first), Duration::from_secs(later));
+        let network = Slow { first, later, has_looked: AtomicBool::new(false), answers };
+        let begun = Instant::now();
+        let is_made = link(&network, "other:1", &Hello::default()).await.is_ok();
+        (is_made, begun.elapsed().as_secs())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_is_made_where_every_lookup_is_slow() {
+        assert_eq!(attempt(5, 5, true).await, (true, 5));
+        assert_eq!(attempt(25, 25, true).await, (true, 25));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lookup_that_hangs_holds_up_no_later_one() {
+        assert_eq!(attempt(3600, 0, true).await, (true, 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_is_silent_does_not_get_the_time_of_a_lookup() {
+        assert_eq!(attempt(0, 0, false).await, (false, 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lookups_that_never_end_are_given_up() {
+        assert_eq!(attempt(3600, 3600, true).await, (false, 30));
+    }
 }

@@ -1,10 +1,10 @@
 //! What carries connections between nodes: TCP, or a simulation.
 
-use std::{future::Future, io, pin::Pin};
+use std::{future::Future, io, net::SocketAddr, pin::Pin};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpStream, lookup_host},
 };
 
 /// An open connection. Each end sees that the other has gone once both halves there are dropped.
@@ -25,10 +25,20 @@ impl TryFrom<TcpStream> for Stream {
     }
 }
 
+/// A connection that is opened as this is waited for.
+pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
+/// The lookup of a name, which gives a connection to where that leads.
+pub type Lookup<'a> = Pin<Box<dyn Future<Output = io::Result<Connecting<'a>>> + Send + 'a>>;
+
 /// How a node reaches others.
 pub trait Network: Send + Sync + 'static {
     /// Opens a connection to an address. Not bounded in time.
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
+    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a>;
+
+    /// The same in two steps, so that each can have a time of its own. A network without names has nothing to do in the first.
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        Box::pin(async move { Ok(self.connect(address)) })
+    }
 }
 
 /// Where a node is reached by others.
@@ -42,8 +52,17 @@ pub trait Listener: Send + 'static {
 pub struct Tcp;
 
 impl Network for Tcp {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move { TcpStream::connect(address).await?.try_into() })
+    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
+        Box::pin(async move { self.look_up(address).await?.await })
+    }
+
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        Box::pin(async move {
+            let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+            let connecting: Connecting<'a> =
+                Box::pin(async move { Stream::try_from(TcpStream::connect(found.as_slice()).await?) });
+            Ok(connecting)
+        })
     }
 }
 
