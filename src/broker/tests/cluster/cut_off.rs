@@ -13,6 +13,7 @@ use tokio::{
 };
 
 use super::*;
+use crate::logs::{MARK, unmarked};
 
 /// Links of one node, by TCP. All from or to the port that is told are cut.
 struct Links {
@@ -186,6 +187,32 @@ async fn an_exclusive_queue_is_locked_also_at_a_broker_that_knows_only_an_earlie
         cut.send_replace(None);
         let both = both.await;
         assert!(matches!(both, (Err(Refusal::Locked { .. }), Err(Refusal::Locked { .. }))), "{both:?}");
+    })
+    .await;
+}
+
+/// What the client publishes next would be routed without the binding.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bind_is_refused_at_a_broker_that_does_not_get_the_binding() {
+    in_time(async {
+        let mut cluster = unmarked(&Arc::default()).await;
+        // The catalogue's leader has every change.
+        if cluster.node(2).statistics().leads_catalogue {
+            cluster.stop(2).await;
+            until("another one leads", || (0..2).any(|other| cluster.node(other).statistics().leads_catalogue)).await;
+            cluster.start(2).await;
+            cluster.all_serve().await;
+        }
+        let behind = cluster.client(2).await;
+        behind.declare("q").await;
+        let binding = BindingDeclaration {
+            source: ExchangeName::new("amq.direct").unwrap(),
+            queue: queue("q").name,
+            routing_key: RoutingKey::new(MARK.repeat(2)).unwrap(),
+        };
+        let bound = behind.session.bind(binding).await;
+        let is_behind = matches!(&bound, Err(Refusal::Unavailable { reason }) if reason.contains("have the change"));
+        assert!(is_behind, "{bound:?}");
     })
     .await;
 }

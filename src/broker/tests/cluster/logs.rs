@@ -424,7 +424,7 @@ async fn a_broker_that_starts_alone_removes_nothing_by_a_retention_that_was_rais
     .await;
 }
 
-const MARK: &str = "~~~~~~~~~~~~~~~~";
+pub(super) const MARK: &str = "~~~~~~~~~~~~~~~~";
 
 /// The system's network, on which a link to this address breaks where it is to carry the mark.
 struct Unmarked {
@@ -459,7 +459,7 @@ impl Network for Unmarked {
 }
 
 /// Three nodes, of which the last is sent no entry that has the mark.
-async fn unmarked(has_broken: &Arc<AtomicBool>) -> Cluster {
+pub(super) async fn unmarked(has_broken: &Arc<AtomicBool>) -> Cluster {
     let mut cluster = Cluster::unformed(3, SEGMENT_BYTES, Archives::default()).await;
     for ordinal in 0..2 {
         cluster.stop(ordinal).await;
