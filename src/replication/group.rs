@@ -756,8 +756,10 @@ impl<M: Machine> Group<M> {
         }
         let current = self.store.journal().current_segment();
         self.log.refresh(current)?;
+        let applied = self.applied();
         let (grown, oldest, entries) = {
-            let index = self.log.index();
+            let mut index = self.log.index();
+            index.age_cache(applied);
             (index.appended_bytes(), index.oldest_segment(), index.len() as u64)
         };
         let is_in_the_way = oldest.is_some_and(|oldest| oldest < clean_before);

@@ -33,6 +33,9 @@ pub(crate) const MOVED: u8 = 8;
 
 /// Bytes of entries that a group keeps in memory, for followers that are nearly up to date and for its own machine.
 const CACHE_BYTES: usize = 4 << 20;
+/// For so many upkeeps after it was applied an entry stays there at most. A node has dozens of groups: a trickle into each would
+/// fill all of their caches in the end, with what nobody reads again.
+const CACHE_UPKEEPS: usize = 8;
 
 pub(crate) struct Slot {
     pub(crate) term: u64,
@@ -89,6 +92,8 @@ pub(crate) struct LogIndex {
     /// Slots before this one are not cached.
     cached_from: u64,
     cached_bytes: usize,
+    /// What was applied at each of the last upkeeps, the earliest first.
+    applied_lately: VecDeque<u64>,
     /// Entries that the log has purged, and that the machine needs.
     kept: KeptEntries,
     /// Those that were kept when the log was forgotten, until the journal is told: see [`Self::release_forgotten`].
@@ -471,7 +476,22 @@ impl LogIndex {
         self.appended_bytes += u64::from(position.length);
         let cached = Some(entry.payload.clone());
         self.slots.push_back(Slot { term: entry.log_id.leader_id.term, position, cached });
-        while self.cached_bytes > CACHE_BYTES && self.cached_from + 1 < self.next() {
+        self.evict_while(|log| log.cached_bytes > CACHE_BYTES);
+    }
+
+    /// To be called at each upkeep, with the last entry that is applied: those that were some time ago leave the cache.
+    pub(crate) fn age_cache(&mut self, applied: u64) {
+        self.applied_lately.push_back(applied);
+        if self.applied_lately.len() > CACHE_UPKEEPS
+            && let Some(old) = self.applied_lately.pop_front()
+        {
+            self.evict_while(|log| log.cached_from <= old);
+        }
+    }
+
+    /// Takes the oldest entries out of the cache, but never the last one.
+    fn evict_while(&mut self, is_due: impl Fn(&Self) -> bool) {
+        while is_due(self) && self.cached_from + 1 < self.next() {
             let slot = self.slots.get_mut((self.cached_from - self.first) as usize);
             if let Some(payload) = slot.and_then(|slot| slot.cached.take()) {
                 self.cached_bytes -= size(&payload);
@@ -529,6 +549,22 @@ pub(crate) fn size(payload: &Payload) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_was_applied_some_upkeeps_ago_leaves_the_cache() {
+        let mut log = LogIndex::default();
+        for index in 1..=4 {
+            let entry = Entry { log_id: log_id(1, index), payload: Payload::Blank };
+            log.push(&entry, Position { segment: 1, offset: 64 * index, length: 8 });
+        }
+        let mut cached_after = |upkeeps, applied| {
+            (0..upkeeps).for_each(|_| log.age_cache(applied));
+            (1..=4).filter(|index| log.slot(*index).unwrap().cached.is_some()).collect::<Vec<_>>()
+        };
+        assert_eq!(cached_after(CACHE_UPKEEPS, 2), [1, 2, 3, 4]);
+        assert_eq!(cached_after(100, 2), [3, 4], "what is not applied stays");
+        assert_eq!(cached_after(CACHE_UPKEEPS + 1, 4), [4]);
+    }
 
     #[test]
     fn where_kept_entries_lie_is_not_gathered_when_they_are_forgotten() {
