@@ -6,10 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ferrymq_core::{ByteString, ConsumerId, Delivery, Event, QueueName, Share};
 
 use crate::{
+    body::Body,
     codec::{BasicPublish, Frame, FrameKind, Method},
     confirms::Confirms,
     counts::OpenChannel,
@@ -69,9 +70,8 @@ pub(crate) struct IncomingContent {
     pub(crate) properties: Bytes,
     /// Bytes that were taken of the budget of memory for the properties, and for the room of a body that began with little.
     pub(crate) kept: u64,
-    pub(crate) body_size: usize,
     /// What came of a body that takes more than one frame.
-    pub(crate) body: BytesMut,
+    pub(crate) body: Body,
     /// How much of it there was when it was looked last whether the client goes on.
     pub(crate) seen: Option<u64>,
 }
@@ -79,7 +79,7 @@ pub(crate) struct IncomingContent {
 impl IncomingContent {
     /// Bytes that were taken of the budget of memory for it.
     pub(crate) fn gathered(&self) -> u64 {
-        self.body.len() as u64 + self.kept
+        self.body.came() as u64 + self.kept
     }
 }
 

@@ -15,7 +15,7 @@
 //! | `dispatch.rs` | from a frame to the method that it is |
 //! | `methods/` | one file a method: parse, do, answer |
 //! | `deliver.rs` | events of the session, as frames |
-//! | `channel.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
+//! | `channel.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
 //! | `wire.rs`, `output.rs` | the socket, what was read, what is to be written |
 //! | `unread.rs` | what the client has not taken yet, and whose memory that is |
 //! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
@@ -35,6 +35,7 @@
 //! - What is not there is refused with `NOT_IMPLEMENTED` and a sentence, never passed over.
 
 mod arguments;
+mod body;
 mod channel;
 pub mod codec;
 mod confirms;

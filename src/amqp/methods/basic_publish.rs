@@ -1,10 +1,11 @@
 //! `basic.publish`: section 1.8.3.7. A method, a content header, and as many bodies as it takes.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ferrymq_core::{Confirmation, Message, Published, Refusal, Session, Tag};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
+    body::Body,
     channel::{Incoming, IncomingContent},
     codec::{BasicPublish, BasicReturn, ContentHeader},
     convert,
@@ -13,8 +14,6 @@ use crate::{
     wire::kept,
 };
 
-/// What is set aside for a body at once; more as it comes, not as it is announced.
-const FIRST_ROOM: usize = 256 * 1024;
 /// Bytes of unfinished bodies that a connection may have in any case, over all of its channels.
 const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
 /// The most that it may have, where the budget of memory has as much.
@@ -56,8 +55,7 @@ pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             incoming.content = Some(IncomingContent {
                 properties: header.properties,
                 kept: 0,
-                body_size,
-                body: BytesMut::new(),
+                body: Body::new(body_size),
                 seen: None,
             });
             if body_size == 0 {
@@ -120,29 +118,23 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let sentence = "expected content header for class 60, got non content header frame instead";
         return Err(Exception::new(Code::UnexpectedFrame, sentence).into());
     };
-    let left = content.body_size - content.body.len();
+    let left = content.body.size() - content.body.came();
     if piece.len() > left {
         let sentence = format!("{} bytes of content where {left} are left of what was announced", piece.len());
         return Err(Exception::new(Code::FrameError, sentence).into());
     }
-    if piece.len() == content.body_size {
+    if piece.len() == content.body.size() {
         // The body of most messages: one frame, kept as it was read.
         return publish_message(link, number, publish, content.properties, (piece, content.kept)).await;
     }
-    let least = if content.body.capacity() == 0 { content.body_size.min(PAGE) } else { 0 };
+    let least = if content.body.has_room() { 0 } else { content.body.size().min(PAGE) };
     let bytes = piece.len().max(least);
     gather(link, bytes as u64).await?;
     content.kept += (bytes - piece.len()) as u64;
-    if content.body.is_empty() {
-        content.body.reserve(content.body_size.min(FIRST_ROOM));
-    } else if content.body.capacity() - content.body.len() < piece.len() {
-        // All the rest at once, which is not resident before it is written: each doubling would leave a copy behind.
-        content.body.reserve(left);
-    }
-    content.body.extend_from_slice(&piece);
+    content.body.put(&piece);
     if piece.len() == left {
         let gathered = content.gathered();
-        return publish_message(link, number, publish, content.properties, (content.body.freeze(), gathered)).await;
+        return publish_message(link, number, publish, content.properties, (content.body.join(), gathered)).await;
     }
     link.channel(number)?.incoming = Some(Incoming { publish, content: Some(content) });
     Ok(())
