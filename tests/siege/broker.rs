@@ -117,8 +117,9 @@ fn binary() -> PathBuf {
     env::var_os("FERRYMQ_BIN").map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_ferrymq")), PathBuf::from)
 }
 
-/// Addresses of this machine that nobody listens at.
+/// Addresses of this machine that nobody listens at. Not of 127.0.0.1, where their ports can be given to the broker's other
+/// sockets before it listens at these.
 fn free_addresses() -> [SocketAddr; 2] {
-    let taken = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+    let taken = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::new(127, 0, 0, 3), 0)).unwrap());
     taken.map(|listener| listener.local_addr().unwrap())
 }
