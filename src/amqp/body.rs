@@ -6,24 +6,26 @@
 
 use std::mem;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
-/// What is set aside at a time. A body that has no more is not copied again.
+/// The most that is set aside at a time. A body that has no more is not joined.
 const BLOCK: usize = 256 * 1024;
+/// The least, where a body has as much.
+pub(crate) const LEAST_ROOM: usize = 4096;
 
 /// What came of a body.
 #[derive(Debug)]
 pub(crate) struct Body {
     size: usize,
     /// Blocks that are full, each of [`BLOCK`] bytes.
-    full: Vec<BytesMut>,
-    last: BytesMut,
+    full: Vec<Vec<u8>>,
+    last: Vec<u8>,
 }
 
 impl Body {
     /// One that is to have so many bytes.
     pub(crate) fn new(size: usize) -> Self {
-        Self { size, full: Vec::new(), last: BytesMut::new() }
+        Self { size, full: Vec::new(), last: Vec::new() }
     }
 
     /// Bytes that were announced.
@@ -44,10 +46,12 @@ impl Body {
     /// Adds a piece, which has no more than is left of what was announced.
     pub(crate) fn put(&mut self, mut piece: &[u8]) {
         loop {
-            if self.last.is_empty() {
-                self.last.reserve(self.size.saturating_sub(self.came()).min(BLOCK));
-            }
             let (now, later) = piece.split_at(piece.len().min(BLOCK - self.last.len()));
+            if self.last.capacity() == 0 || self.last.capacity() - self.last.len() < now.len() {
+                // For as much again as has come.
+                let room = (2 * (self.came() + now.len())).max(LEAST_ROOM).min(self.size);
+                self.last.reserve_exact(room.saturating_sub(self.came()).min(BLOCK - self.last.len()));
+            }
             self.last.extend_from_slice(now);
             if later.is_empty() {
                 return;
@@ -60,13 +64,13 @@ impl Body {
     /// All that came.
     pub(crate) fn join(self) -> Bytes {
         if self.full.is_empty() {
-            return self.last.freeze();
+            return self.last.into();
         }
-        let mut whole = BytesMut::with_capacity(self.came());
+        let mut whole = Vec::with_capacity(self.came());
         for block in self.full.into_iter().chain([self.last]) {
             whole.extend_from_slice(&block);
         }
-        whole.freeze()
+        whole.into()
     }
 }
 
@@ -78,12 +82,13 @@ mod tests {
     fn a_body_has_room_for_little_more_than_came_and_is_joined_as_it_was_sent() {
         for size in [10, BLOCK, BLOCK + 1, 3 * BLOCK, 16 << 20] {
             let sent: Vec<u8> = (0..=250).cycle().take(size).collect();
-            for piece in [4088, 131_064, BLOCK, 2 * BLOCK + 1] {
+            for piece in [1000, 4088, 131_064, BLOCK, 2 * BLOCK + 1] {
                 let mut body = Body::new(size);
                 for piece in sent.chunks(piece) {
                     body.put(piece);
-                    let room = body.full.iter().chain([&body.last]).map(BytesMut::capacity).sum::<usize>();
-                    assert!(room <= size.min(body.came() + BLOCK), "{room} bytes for {}", body.came());
+                    let room = body.full.iter().chain([&body.last]).map(Vec::capacity).sum::<usize>();
+                    let came = body.came();
+                    assert!(room <= size.min(came + BLOCK).min(LEAST_ROOM.max(2 * came)), "{room} bytes for {came}");
                 }
                 assert_eq!(body.came(), size);
                 assert!(body.join() == sent, "{size} bytes in pieces of {piece}");

@@ -5,7 +5,7 @@ use ferrymq_core::{Confirmation, Message, Published, Refusal, Session, Tag};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    body::Body,
+    body::{Body, LEAST_ROOM},
     channel::{Incoming, IncomingContent},
     codec::{BasicPublish, BasicReturn, ContentHeader},
     convert,
@@ -18,8 +18,6 @@ use crate::{
 const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
 /// The most that it may have, where the budget of memory has as much.
 const MOST_INCOMING: u64 = 256 * 1024 * 1024;
-/// What is resident of a body's room as soon as anything is written to it.
-const PAGE: usize = 4096;
 /// Properties up to so many bytes are not counted, of a few messages at a time: most messages have no more.
 const FREE_PROPERTIES: u64 = 4096;
 
@@ -127,7 +125,7 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         // The body of most messages: one frame, kept as it was read.
         return publish_message(link, number, publish, content.properties, (piece, content.kept)).await;
     }
-    let least = if content.body.has_room() { 0 } else { content.body.size().min(PAGE) };
+    let least = if content.body.has_room() { 0 } else { content.body.size().min(LEAST_ROOM) };
     let bytes = piece.len().max(least);
     gather(link, bytes as u64).await?;
     content.kept += (bytes - piece.len()) as u64;
