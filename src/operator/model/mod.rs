@@ -43,6 +43,9 @@ pub(crate) use admin::{answered_by, reached_in_memory};
 pub(crate) use flaw::Flaw;
 use world::{Blind, World, lock, operate};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const SEED: &str = "FERRYMQ_MODEL_SEED";
 const SEEDS: &str = "FERRYMQ_MODEL_SEEDS";
 const BLIND: &str = "FERRYMQ_MODEL_BLIND";
