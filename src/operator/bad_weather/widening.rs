@@ -76,3 +76,17 @@ async fn the_policy_is_not_taken_away_while_a_service_that_leads_in_from_outside
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_is_replaced_at_once_while_a_service_that_lets_the_same_in_is_refused() {
+    let server = ApiServer::new(Weather::Fine);
+    ask_for(&server, &["10.20.0.0/16"], &json!({"type": "LoadBalancer"}));
+    under(&server, async {
+        sleep(MINUTE).await;
+        refuse_service(&server);
+        ask_for(&server, &["10.50.0.0/16"], &json!({"type": "LoadBalancer", "annotations": {"tier": "gold"}}));
+        sleep(2 * MINUTE).await;
+        assert_eq!(let_in(&server), blocks(&["10.50.0.0/16"]));
+    })
+    .await;
+}

@@ -1,5 +1,5 @@
 //! One edit can let more in by the NetworkPolicy and fewer by a Service. The new policy with the old Service would let in whom
-//! neither spec does: so the policy lets nobody new come to a listener until its Services are as they are planned. Pure.
+//! neither spec does: so the policy lets nobody new come to a listener until its Services let in no more than planned. Pure.
 
 use ferrymq_api::ListenerPort;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     message_queue::{access::is_within, dereference::Observed},
-    objects::{Kind, Object, is_there},
+    objects::{Kind, Object},
 };
 
 /// The listeners as the policy has them meanwhile; none where it need not wait. Who takes only peers away never waits.
@@ -34,17 +34,23 @@ pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Ob
     waits.then_some(meanwhile)
 }
 
-/// The Services that lead in from outside, and are yet to be changed or taken away.
+/// The Services that lead in from outside, and are yet to let fewer in or to be taken away. One that is to change in anything
+/// else holds nothing up: a list of peers that waits may be one that shuts somebody out, too.
 pub(super) fn lagging<'a>(planned: &'a [Object], observed: &'a Observed) -> impl Iterator<Item = &'a DynamicObject> {
     let changed = planned.iter().filter(|object| object.kind == Kind::Service).filter_map(move |object| {
         let there = observed.objects.get(&(Kind::Service, object.name.clone()))?;
-        let is_as_planned = serde_json::to_value(there).is_ok_and(|there| is_there(&object.value, &there));
-        (!is_as_planned).then_some(there)
+        let (old, new) = (&there.data["spec"], &object.value["spec"]);
+        (old["type"] != new["type"] || !is_within(sources(old), sources(new))).then_some(there)
     });
     let going = observed.surplus.iter().filter_map(move |surplus| surplus.going(Kind::Service, planned));
     changed.chain(going).filter(|service| {
         matches!(service.data.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
     })
+}
+
+/// Whom the spec of a Service lets in, which is everybody where the list is empty.
+fn sources(spec: &Value) -> &[Value] {
+    spec["loadBalancerSourceRanges"].as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Whom a policy lets come to a listener, which is everybody where the list is empty; none where it has no rule for it.
