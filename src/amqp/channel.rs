@@ -16,6 +16,7 @@ use crate::{
     counts::OpenChannel,
     held::Held,
     keeping::Keeping,
+    slots::Slots,
     unsettled::Unsettled,
     wire::kept,
 };
@@ -181,22 +182,10 @@ pub(crate) enum Place {
     Closing,
 }
 
-#[derive(Debug, Default)]
-struct Slot {
-    place: Place,
-    /// Confirmed publishes of the channels that had this number before. Their confirms may still come, and must not be
-    /// taken for those of the channel that has it now.
-    published_before: u64,
-    /// A request waits.
-    busy: bool,
-    /// What the client sent behind it.
-    behind: VecDeque<Frame>,
-}
-
 /// The channels of a connection, by number.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
-    slots: Vec<Slot>,
+    slots: Slots,
     /// How many are open.
     count: usize,
     /// Bytes of frames that wait behind requests.
@@ -216,11 +205,11 @@ impl Channels {
     }
 
     pub(crate) fn place(&self, number: u16) -> &Place {
-        self.slots.get(usize::from(number)).map_or(&Place::Free, |slot| &slot.place)
+        self.slots.place(number)
     }
 
     pub(crate) fn get(&mut self, number: u16) -> Option<&mut Channel> {
-        match &mut self.slots.get_mut(usize::from(number))?.place {
+        match &mut self.slots.get_mut(number)?.place {
             Place::Open(channel) => Some(channel),
             Place::Free | Place::Closing => None,
         }
@@ -243,43 +232,44 @@ impl Channels {
         has_place
     }
 
-    /// Puts another thing at this number, and gives the channel that was there. The number must be at most the agreed
-    /// `channel_max`, which bounds the memory.
+    /// Puts another thing at this number, and gives the channel that was there.
     pub(crate) fn put(&mut self, number: u16, place: Place) -> Option<Box<Channel>> {
-        let index = usize::from(number);
-        if index >= self.slots.len() {
-            self.slots.resize_with(index + 1, Slot::default);
-        }
-        let slot = self.slots.get_mut(index)?;
+        let slot = self.slots.make(number)?;
         self.count += usize::from(matches!(place, Place::Open(_)));
-        let Place::Open(channel) = std::mem::replace(&mut slot.place, place) else { return None };
-        self.count -= 1;
-        slot.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
-        Some(channel)
+        let before = match std::mem::replace(&mut slot.place, place) {
+            Place::Open(channel) => {
+                self.count -= 1;
+                slot.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
+                Some(channel)
+            }
+            Place::Free | Place::Closing => None,
+        };
+        self.slots.tidy(number);
+        before
     }
 
     /// A request waits: what comes for this number waits behind it.
     pub(crate) fn waits(&mut self, number: u16) {
-        if let Some(slot) = self.slots.get_mut(usize::from(number)) {
+        if let Some(slot) = self.slots.make(number) {
             slot.busy = true;
         }
     }
 
     /// The request was answered.
     pub(crate) fn goes_on(&mut self, number: u16) {
-        if let Some(slot) = self.slots.get_mut(usize::from(number)) {
+        if let Some(slot) = self.slots.get_mut(number) {
             slot.busy = false;
             self.resumed.push_back(number);
         }
     }
 
     pub(crate) fn is_busy(&self, number: u16) -> bool {
-        self.slots.get(usize::from(number)).is_some_and(|slot| slot.busy)
+        self.slots.get(number).is_some_and(|slot| slot.busy)
     }
 
     /// Puts a frame behind the request that waits at its number, and gives it back where there is none.
     pub(crate) fn put_behind(&mut self, mut frame: Frame) -> Option<Frame> {
-        let Some(slot) = self.slots.get_mut(usize::from(frame.channel)).filter(|slot| slot.busy) else {
+        let Some(slot) = self.slots.get_mut(frame.channel).filter(|slot| slot.busy) else {
             return Some(frame);
         };
         if let Place::Open(channel) = &mut slot.place
@@ -295,8 +285,8 @@ impl Channels {
 
     /// The next frame that waited behind a request, and does so no more.
     pub(crate) fn next_behind(&mut self) -> Option<Frame> {
-        while let Some(number) = self.resumed.front() {
-            let slot = self.slots.get_mut(usize::from(*number)).filter(|slot| !slot.busy);
+        while let Some(&number) = self.resumed.front() {
+            let slot = self.slots.get_mut(number).filter(|slot| !slot.busy);
             if let Some(slot) = slot
                 && let Some(frame) = slot.behind.pop_front()
             {
@@ -307,6 +297,7 @@ impl Channels {
                 return Some(frame);
             }
             self.resumed.pop_front();
+            self.slots.tidy(number);
         }
         None
     }
@@ -318,12 +309,12 @@ impl Channels {
 
     /// What is added to a channel's own numbers to tell its publishes from those of its forerunners.
     pub(crate) fn published_before(&self, number: u16) -> u64 {
-        self.slots.get(usize::from(number)).map_or(0, |slot| slot.published_before)
+        self.slots.get(number).map_or(0, |slot| slot.published_before)
     }
 
     /// All open channels.
     pub(crate) fn open(&mut self) -> impl Iterator<Item = &mut Channel> {
-        self.slots.iter_mut().filter_map(|slot| match &mut slot.place {
+        self.slots.all().filter_map(|slot| match &mut slot.place {
             Place::Open(channel) => Some(&mut **channel),
             Place::Free | Place::Closing => None,
         })
@@ -355,6 +346,39 @@ mod tests {
         }
         channels.goes_on(1);
         assert_eq!(std::iter::from_fn(|| channels.next_behind()).count(), 10_000);
-        assert!(channels.slots[1].behind.capacity() < 100);
+        assert!(channels.slots.get(1).unwrap().behind.capacity() < 100);
+    }
+
+    #[test]
+    fn high_numbers_have_slots_only_while_they_are_open() {
+        let mut channels = Channels::default();
+        for number in 100..=2047 {
+            channels.put(number, Place::Open(Box::default()));
+            assert_eq!((channels.slots.all().count(), channels.open().count()), (1, 1));
+            channels.put(number, if number % 3 == 0 { Place::Closing } else { Place::Free });
+        }
+        assert_eq!(channels.slots.all().count(), 0);
+        for number in 100..=2047 {
+            assert_eq!(matches!(channels.place(number), Place::Closing), number % 3 == 0);
+            channels.put(number, Place::Free);
+            assert!(matches!(channels.place(number), Place::Free));
+        }
+    }
+
+    #[test]
+    fn a_high_number_that_was_closed_keeps_what_waits_and_tells_its_publishes_from_later_ones() {
+        let (mut channels, mut confirms) = (Channels::default(), Confirms::new());
+        assert_eq!(confirms.next(), 1);
+        channels.put(2047, Place::Open(Box::new(Channel { confirms: Some(confirms), ..Channel::default() })));
+        channels.put(2047, Place::Closing);
+        channels.waits(2047);
+        let frame = Frame { kind: FrameKind::Method, channel: 2047, payload: Bytes::new() };
+        assert_eq!(channels.put_behind(frame.clone()), None);
+        channels.goes_on(2047);
+        assert_eq!((channels.next_behind(), channels.next_behind()), (Some(frame), None));
+        assert_eq!(channels.slots.all().count(), 0);
+        assert!(matches!(channels.place(2047), Place::Closing));
+        channels.put(2047, Place::Open(Box::default()));
+        assert_eq!(channels.published_before(2047), 1);
     }
 }

@@ -15,7 +15,7 @@
 //! | `dispatch.rs` | from a frame to the method that it is |
 //! | `methods/` | one file a method: parse, do, answer |
 //! | `deliver.rs` | events of the session, as frames |
-//! | `channel.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
+//! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
 //! | `wire.rs`, `output.rs` | the socket, what was read, what is to be written |
 //! | `unread.rs` | what the client has not taken yet, and whose memory that is |
 //! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
@@ -56,6 +56,7 @@ mod output;
 mod pace;
 mod patience;
 mod settings;
+mod slots;
 mod unread;
 mod unsettled;
 mod wire;

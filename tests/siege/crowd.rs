@@ -4,7 +4,9 @@ use std::{io, net::SocketAddr, time::Duration};
 
 use bytes::BytesMut;
 use ferrymq_admin_api::{Adoption, Owner, QueueInTopic, TopicDeclaration};
-use ferrymq_amqp::codec::{self, BasicConsume, BasicPublish, BasicQos, ConfirmSelect, Method, QueueDeclare, Table};
+use ferrymq_amqp::codec::{
+    self, BasicConsume, BasicPublish, BasicQos, ChannelOpen, ConfirmSelect, Method, QueueDeclare, Table,
+};
 use futures::{StreamExt, TryStreamExt, stream};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{task::JoinSet, time::sleep};
@@ -13,6 +15,8 @@ use crate::{broker::Broker, client::Client};
 
 /// Clients that do nothing.
 const IDLE: usize = 5000;
+/// The highest number that a channel may have.
+const LAST_CHANNEL: u16 = 2047;
 /// Clients that begin a message and do not finish it.
 const UNFINISHED: usize = 100;
 /// Clients that read nothing of what they are sent.
@@ -49,7 +53,7 @@ impl Crowd {
         bind(broker).await;
         let address = broker.address;
         fill(address).await.unwrap();
-        let connecting = stream::iter(0..IDLE).map(|_| Client::connect(address)).buffer_unordered(64);
+        let connecting = stream::iter(0..IDLE).map(|number| come_to_idle(address, number)).buffer_unordered(64);
         let idle = connecting.try_collect().await.unwrap();
         let mut busy: JoinSet<()> = JoinSet::new();
         for number in 0..UNFINISHED {
@@ -135,6 +139,18 @@ async fn fill(broker: SocketAddr) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Connects. Every tenth opens the last channel, too.
+async fn come_to_idle(broker: SocketAddr, number: usize) -> io::Result<Client> {
+    let mut client = Client::connect(broker).await?;
+    if number.is_multiple_of(10) {
+        let mut out = BytesMut::new();
+        codec::put_method(&mut out, LAST_CHANNEL, &ChannelOpen::default().into());
+        client.write(&out).await?;
+        client.until(|method| matches!(method, Method::ChannelOpenOk(_))).await?;
+    }
+    Ok(client)
 }
 
 /// Begins a message as large as one may be, sends all but its end, and waits until it is let go.

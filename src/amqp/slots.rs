@@ -1,0 +1,102 @@
+//! What a connection keeps for each channel number. The client chooses the numbers, and pays for channels that are open: so
+//! a high number has a slot only while it is in use.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::{channel::Place, codec::Frame};
+
+/// Numbers below this are found by their index, and keep their slots.
+const LOW: usize = 32;
+
+/// What there is at one number.
+#[derive(Debug, Default)]
+pub(crate) struct Slot {
+    pub(crate) place: Place,
+    /// No less than the number of any confirmed publish of the channels that had this number before. Their confirms may still
+    /// come, and must not be taken for those of the channel that has it now.
+    pub(crate) published_before: u64,
+    /// A request waits.
+    pub(crate) busy: bool,
+    /// What the client sent behind it.
+    pub(crate) behind: VecDeque<Frame>,
+}
+
+/// The slots of a connection, by number.
+#[derive(Debug, Default)]
+pub(crate) struct Slots {
+    low: Vec<Slot>,
+    high: BTreeMap<u16, Slot>,
+    /// A bit for each number that has no slot and is [`Place::Closing`]: a client need never answer.
+    closing: Vec<u8>,
+    /// The highest `published_before` of the slots that are gone.
+    published_before: u64,
+}
+
+impl Slots {
+    pub(crate) fn get(&self, number: u16) -> Option<&Slot> {
+        self.low.get(usize::from(number)).or_else(|| self.high.get(&number))
+    }
+
+    pub(crate) fn get_mut(&mut self, number: u16) -> Option<&mut Slot> {
+        self.low.get_mut(usize::from(number)).or_else(|| self.high.get_mut(&number))
+    }
+
+    pub(crate) fn place(&self, number: u16) -> &Place {
+        match self.get(number) {
+            Some(slot) => &slot.place,
+            None if self.is_closing(number) => &Place::Closing,
+            None => &Place::Free,
+        }
+    }
+
+    fn is_closing(&self, number: u16) -> bool {
+        let (at, bit) = bit_of(number);
+        self.closing.get(at).is_some_and(|bits| bits & bit != 0)
+    }
+
+    /// The slot of a number, which is made where there is none.
+    pub(crate) fn make(&mut self, number: u16) -> Option<&mut Slot> {
+        let index = usize::from(number);
+        if index < LOW {
+            if index >= self.low.len() {
+                self.low.reserve_exact(index + 1 - self.low.len());
+                self.low.resize_with(index + 1, Slot::default);
+            }
+            return self.low.get_mut(index);
+        }
+        let place = if self.is_closing(number) { Place::Closing } else { Place::Free };
+        let (at, bit) = bit_of(number);
+        if let Some(bits) = self.closing.get_mut(at) {
+            *bits &= !bit;
+        }
+        let published_before = self.published_before;
+        Some(self.high.entry(number).or_insert_with(|| Slot { place, published_before, ..Slot::default() }))
+    }
+
+    /// Lets go of the slot of a high number, where no channel is open and nothing waits.
+    pub(crate) fn tidy(&mut self, number: u16) {
+        let Some(slot) = self.high.get(&number) else { return };
+        if matches!(slot.place, Place::Open(_)) || slot.busy || !slot.behind.is_empty() {
+            return;
+        }
+        self.published_before = self.published_before.max(slot.published_before);
+        if matches!(slot.place, Place::Closing) {
+            let (at, bit) = bit_of(number);
+            self.closing.resize(self.closing.len().max(at + 1), 0);
+            if let Some(bits) = self.closing.get_mut(at) {
+                *bits |= bit;
+            }
+        }
+        self.high.remove(&number);
+    }
+
+    /// All that there are, by number.
+    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut Slot> {
+        self.low.iter_mut().chain(self.high.values_mut())
+    }
+}
+
+/// The byte of a number among those that are closing, and its bit there.
+fn bit_of(number: u16) -> (usize, u8) {
+    (usize::from(number / 8), 1 << (number % 8))
+}
