@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use bytes::Buf;
 use ferrymq_core::{Broker, Work};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -61,7 +62,7 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     let ((mut wire, memory), stop, frame_max) = match opened {
         Ok(opened) => {
             tracing::debug!(%peer, user = %opened.peer.user, vhost = %opened.peer.virtual_host, "connection open");
-            wire.welcome();
+            wire.welcome(settings.memory_of_input.part_of(peer.ip()).share(Work::Reading));
             let session = opened.session;
             let mut link = Link::new(&session, wire, opened.peer, settings, opened.events, shutdown);
             let stop = link.serve().await;
@@ -84,8 +85,10 @@ async fn say_goodbye<T: AsyncRead + AsyncWrite + Unpin>(
     stop: Stop,
     frame_max: u32,
 ) -> Result<(), Stop> {
+    // Nothing is taken of the budget for a frame any more.
+    let left = wire.pass_over(frame_max);
     match stop {
-        Stop::Exception(exception) => close_with(wire, exception, frame_max).await,
+        Stop::Exception(exception) => close_with(wire, exception, frame_max, left).await,
         Stop::ClosedByClient => {
             wire.output.method(0, ConnectionCloseOk {});
             wire.flush().await?;
@@ -97,11 +100,12 @@ async fn say_goodbye<T: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Tells the client what it did wrong, and waits until it knows: a socket that is closed while the client still sends
-/// would take the message with it.
+/// would take the message with it. So many bytes are `left` of a frame that is passed over.
 async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
     wire: &mut Wire<T>,
     exception: Exception,
     frame_max: u32,
+    mut left: usize,
 ) -> Result<(), Stop> {
     let (class_id, method_id) = exception.method;
     let reply_code = exception.code.number();
@@ -109,6 +113,12 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
     wire.output.method(0, close);
     wire.flush().await?;
     loop {
+        while left > 0 {
+            wire.read().await?;
+            let came = left.min(wire.input().len());
+            wire.input().advance(came);
+            left -= came;
+        }
         match wire.next_frame(frame_max) {
             Ok(Some(frame)) if (frame.kind, frame.channel) == (FrameKind::Method, 0) => {
                 match Method::decode(&frame.payload) {
@@ -120,7 +130,12 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
                 wire.flush().await?;
             }
             Ok(Some(_)) => {}
-            Ok(None) => wire.read().await?,
+            Ok(None) => {
+                left = wire.pass_over(frame_max);
+                if left == 0 {
+                    wire.read().await?;
+                }
+            }
             // No frames any more: thrown away until the client lets go.
             Err(_) => {
                 wire.input().clear();

@@ -37,6 +37,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         if let Some(number) = self.channels.begun.take() {
             basic_publish::keep_properties(self, number).await?;
         }
+        // Not before: properties are kept with the memory that their frame has.
+        self.pay_for_frame().await?;
         self.read_in_turn().await
     }
 

@@ -17,6 +17,7 @@
 //! | `deliver.rs` | events of the session, as frames |
 //! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
 //! | `wire.rs`, `output.rs` | the socket, what was read, what is to be written |
+//! | `announced.rs` | a large frame that has begun to come, and whose memory that is |
 //! | `unread.rs` | what the client has not taken yet, and whose memory that is |
 //! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
 //! | `pace.rs` | how fast work may be asked for that nothing else waits for |
@@ -34,6 +35,7 @@
 //! - Nothing that a client sends makes it panic, or hold more memory than its limits say.
 //! - What is not there is refused with `NOT_IMPLEMENTED` and a sentence, never passed over.
 
+mod announced;
 mod arguments;
 mod body;
 mod channel;

@@ -25,6 +25,7 @@ use tokio::{
 
 use crate::{
     Settings,
+    announced::Announced,
     channel::{Channel, Channels, Place},
     codec::{ConnectionBlocked, ConnectionUnblocked, Method},
     fault::{Code, Exception, Stop},
@@ -112,6 +113,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) channels: Channels,
     /// The memory of bodies that are not whole or not published yet, over all channels.
     pub(crate) incoming: Share,
+    pub(crate) announced: Announced,
     /// Bytes of publishes that wait and that are not in `incoming`: what came in one frame.
     pub(crate) publishing_bytes: u64,
     pub(crate) unread: Unread,
@@ -167,6 +169,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             settings,
             channels: Channels::default(),
             incoming,
+            announced: Announced::Nothing,
             publishing_bytes: 0,
             unread: Unread::new(unread),
             kept,
@@ -266,7 +269,11 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Whether the client is not read from, because what it sent before waits.
     pub(crate) fn is_deaf(&self) -> bool {
-        self.alarm.short || self.is_clogged()
+        self.alarm.short || self.is_clogged() || self.is_put_off()
+    }
+
+    fn is_put_off(&self) -> bool {
+        matches!(self.announced, Announced::PutOff)
     }
 
     /// Looks which requests were answered; gives whether there are any.
@@ -308,7 +315,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             if let Some(stop) = self.ended.take_if(|_| is_late || self.waiting.is_empty()) {
                 return Poll::Ready(Err(stop));
             }
-            if self.is_clogged() {
+            if self.is_clogged() || self.is_put_off() {
                 self.patience.was_deaf = true;
                 return self.poll_gone(cx);
             }

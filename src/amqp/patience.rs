@@ -96,7 +96,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     /// Whether the client goes on with the messages that it has begun.
     fn sends(&mut self) -> bool {
         let was_deaf = std::mem::take(&mut self.patience.was_deaf);
-        let mut goes_on = true;
+        let mut goes_on = self.came_of_frame().is_none_or(|came| came >= LEAST);
         for channel in self.channels.open() {
             let content = channel.incoming.as_mut().and_then(|incoming| incoming.content.as_mut());
             let Some(content) = content.filter(|content| content.gathered() > 0) else { continue };

@@ -34,6 +34,9 @@ pub struct Settings {
     /// The same for the first thousand deliveries that a channel has unsettled. Apart from what is under way: consumers go on
     /// while that is short.
     pub memory_of_deliveries: Memory,
+    /// The same for what is read of a connection at a time, beyond a few KiB. Never waited for: who gets none reads less at a
+    /// time, and a large frame is among what is under way then.
+    pub memory_of_input: Memory,
     /// Of the changes of shared prefetches, over all connections.
     pub prefetch_pace: Pace,
     /// Where its connections are counted.
@@ -54,6 +57,7 @@ impl Default for Settings {
             memory_of_consumers: Memory::default(),
             memory_of_channels: Memory::default(),
             memory_of_deliveries: Memory::default(),
+            memory_of_input: Memory::default(),
             prefetch_pace: Pace::default(),
             counts: Arc::default(),
         }

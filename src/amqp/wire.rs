@@ -5,16 +5,18 @@ use std::{
     io::{self, IoSlice},
     pin::{Pin, pin},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use ferrymq_core::Share;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
-    time::Instant,
+    time::{Instant, Sleep, sleep},
 };
 
 use crate::{
-    codec::{self, Frame, FrameError},
+    codec::{self, Frame, FrameError, OVERHEAD_BYTES},
     fault::Stop,
     output::{Output, SLICES},
 };
@@ -22,6 +24,8 @@ use crate::{
 /// The least and the most that is made room for before a read.
 const LEAST_READ: usize = 4096;
 const MOST_READ: usize = 256 * 1024;
+/// Who says nothing for so long gives back the memory that it was read with.
+const IDLE: Duration = Duration::from_secs(5);
 /// So many bytes that were read are kept as they are.
 const SHARED_BYTES: usize = 64 * 1024;
 
@@ -40,10 +44,13 @@ pub(crate) struct Wire<T> {
     input: BytesMut,
     /// How much to make room for: grows with a client that sends much, shrinks with one that does not.
     room: usize,
-    /// The most that it grows to.
-    most_room: usize,
-    /// The most that room was made for in the buffer that is there.
-    made: usize,
+    /// The most room that there is memory for. A buffer has [`LEAST_READ`] more at most, for what was left of the last one,
+    /// unless it was made for a frame that has memory of the budget.
+    paid: usize,
+    /// That memory, beyond the least; a stranger has none.
+    memory: Option<Share>,
+    /// When it is looked next whether the client is idle, where it has some.
+    idle: Option<Pin<Box<Sleep>>>,
     pub(crate) output: Output,
     unflushed: bool,
     /// Bytes that were written in all.
@@ -60,8 +67,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             has_gone,
             input: BytesMut::new(),
             room: LEAST_READ,
-            most_room: LEAST_READ,
-            made: 0,
+            paid: LEAST_READ,
+            memory: None,
+            idle: None,
             output: Output::default(),
             unflushed: false,
             written: 0,
@@ -70,9 +78,58 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
     }
 
-    /// The client is a stranger no more: as much is read of it at a time as it sends.
-    pub(crate) fn welcome(&mut self) {
-        self.most_room = MOST_READ;
+    /// The client is a stranger no more: as much is read of it at a time as it sends, where there is memory.
+    pub(crate) fn welcome(&mut self, memory: Share) {
+        self.memory = Some(memory);
+    }
+
+    /// Takes memory for so much room, where it has less; gives whether it has enough.
+    fn pay(&mut self, room: usize) -> bool {
+        let more = room.saturating_sub(self.paid);
+        let is_paid = more == 0 || self.memory.as_mut().is_some_and(|memory| memory.try_take(more as u64));
+        if is_paid {
+            self.paid += more;
+        }
+        is_paid
+    }
+
+    /// Lets go of the buffer, and of the memory for more than the room that there is by now.
+    fn shrink(&mut self) {
+        self.renew(0);
+        if let Some(memory) = &mut self.memory {
+            memory.give_back((self.paid - self.room) as u64);
+        }
+        self.paid = self.room;
+    }
+
+    /// Moves what was read and not taken to a new buffer of so many bytes, or of as many as it has.
+    pub(crate) fn renew(&mut self, bytes: usize) {
+        let mut input = BytesMut::with_capacity(bytes.max(self.input.len()));
+        input.extend_from_slice(&self.input);
+        self.input = input;
+    }
+
+    /// Bytes of the frame that has begun, where it is larger than a buffer that there is memory for.
+    pub(crate) fn unpaid_frame(&self) -> Option<usize> {
+        codec::announced_bytes(&self.input).filter(|bytes| *bytes > self.paid + LEAST_READ)
+    }
+
+    /// Takes memory for a frame of so many bytes; gives whether there is some.
+    pub(crate) fn set_apart_for(&mut self, frame: usize) -> bool {
+        self.pay(frame.saturating_sub(LEAST_READ))
+    }
+
+    /// Throws away what came of a frame that there is no memory for, and the buffer of one that was handled. Gives how many
+    /// bytes of it are still to come.
+    pub(crate) fn pass_over(&mut self, frame_max: u32) -> usize {
+        let most = frame_max.saturating_add(OVERHEAD_BYTES) as usize;
+        let bytes = self.unpaid_frame().filter(|bytes| *bytes <= most).unwrap_or(0);
+        let came = bytes.min(self.input.len());
+        self.input.advance(came);
+        if self.input.is_empty() {
+            self.input = BytesMut::new();
+        }
+        bytes - came
     }
 
     /// The next frame, where it is there as a whole.
@@ -93,15 +150,18 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     /// Reads once. Nothing read is [`Stop::Gone`].
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stop>> {
         // Much came once, and little by now: most connections are idle most of the time.
-        if self.made > self.room * 4 && self.input.is_empty() {
-            self.input = BytesMut::new();
-            self.made = 0;
+        if self.paid > self.room * 4 && self.input.is_empty() {
+            self.shrink();
         }
         // A new buffer is made only when little is left of the old one: what was cut out of it may live on, and would
         // otherwise cost a whole buffer a message.
         if self.input.capacity() - self.input.len() < (self.room / 4).max(LEAST_READ / 2) {
-            self.input.reserve(self.room.max(LEAST_READ));
-            self.made = self.made.max(self.room);
+            // Not by `reserve`, which may make it several times as large.
+            let len = self.input.len();
+            let bytes = (len + self.room.max(len)).min(self.paid + LEAST_READ);
+            if bytes > self.input.capacity() && !self.input.try_reclaim(bytes - len) {
+                self.renew(bytes);
+            }
         }
         let spare = self.input.capacity() - self.input.len();
         let read = pin!(self.socket.read_buf(&mut self.input)).poll(cx);
@@ -109,17 +169,37 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         if read.is_pending() && self.room == LEAST_READ && self.input.is_empty() {
             self.input = BytesMut::new();
         }
+        if read.is_pending() && self.paid > LEAST_READ {
+            self.poll_idle(cx);
+        }
         let count = ready!(read)?;
         if count == 0 {
             return Poll::Ready(Err(Stop::Gone));
         }
         if count == spare {
-            self.room = (self.room * 2).min(self.most_room);
+            let room = (self.room * 2).min(MOST_READ);
+            if self.pay(room) {
+                self.room = room;
+            }
         } else if count < self.room / 8 {
             self.room = (self.room / 2).max(LEAST_READ);
         }
         self.last_read = Instant::now();
         Poll::Ready(Ok(()))
+    }
+
+    /// Gives back the memory of a client that has said nothing for a while, unless it is in the middle of a large frame.
+    fn poll_idle(&mut self, cx: &mut Context<'_>) {
+        let mut idle = self.idle.take().unwrap_or_else(|| Box::pin(sleep(IDLE)));
+        while idle.as_mut().poll(cx).is_ready() {
+            let needed = codec::announced_bytes(&self.input).unwrap_or(0).max(self.input.len());
+            if self.last_read.elapsed() >= IDLE && needed <= 2 * LEAST_READ {
+                self.room = LEAST_READ;
+                return self.shrink();
+            }
+            idle.as_mut().reset(Instant::now() + IDLE);
+        }
+        self.idle = Some(idle);
     }
 
     /// Writes until nothing is left or the socket takes no more.
@@ -175,6 +255,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_core::{Memory, Work};
     use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 
     use super::*;
@@ -196,7 +277,7 @@ mod tests {
         let mut wire = Wire::new(server, |_| false);
         pass(&mut client, &mut wire, 1 << 20).await;
         assert!(wire.input().capacity() <= 2 * LEAST_READ);
-        wire.welcome();
+        wire.welcome(Memory::default().share(Work::Reading));
         pass(&mut client, &mut wire, 1 << 20).await;
         assert!(wire.input().capacity() >= MOST_READ / 2);
         for _ in 0..10 {

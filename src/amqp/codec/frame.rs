@@ -113,6 +113,12 @@ pub fn peek_frame(input: &[u8], limit: u32) -> Result<Option<FrameSlice<'_>>, Fr
     }
 }
 
+/// Bytes that the frame is to have which what was read begins with, from its first to its last octet. Nothing is checked.
+pub(crate) fn announced_bytes(input: &[u8]) -> Option<usize> {
+    let &[_, _, _, s0, s1, s2, s3] = input.first_chunk::<HEADER_BYTES>()?;
+    usize::try_from(u32::from_be_bytes([s0, s1, s2, s3])).ok()?.checked_add(HEADER_BYTES + 1)
+}
+
 /// Cuts the next frame out of what was read. `None` where more must be read first; for `limit` see [`peek_frame`].
 ///
 /// # Errors

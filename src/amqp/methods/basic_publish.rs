@@ -94,9 +94,13 @@ async fn gather<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     bytes: u64,
 ) -> Result<(), Stop> {
     let most = link.settings.memory.most().clamp(LEAST_INCOMING, MOST_INCOMING);
-    if link.incoming.taken() + bytes > most {
+    let (bytes, of_frame) = link.keep_of_frame(bytes);
+    if link.incoming.taken() + bytes > most + of_frame {
         let sentence = format!("more than {most} bytes of unfinished messages on one connection");
         return Err(Exception::new(Code::NotAllowed, sentence).into());
+    }
+    if bytes == 0 {
+        return Ok(());
     }
     link.make_room(bytes).await
 }

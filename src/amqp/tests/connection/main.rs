@@ -12,4 +12,5 @@ mod keeping;
 mod library;
 mod memory;
 mod publishing;
+mod reading;
 mod waiting;
