@@ -3,6 +3,7 @@
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart};
 use futures::{Stream, StreamExt as _, stream};
 
+use super::read_to_restore;
 use crate::catalogue::{ShardSource, Upto};
 
 /// Parts that are read ahead.
@@ -44,10 +45,11 @@ impl Replay {
     pub(crate) async fn open(archive: &Archive, source: &ShardSource) -> Result<Self, ReplayError> {
         let group = source.group;
         let base = match &source.base {
-            Some(id) => Some(archive.base(group, id).await?),
+            Some(id) => Some(read_to_restore(|| archive.base(group, id)).await?),
             None => None,
         };
-        let mut firsts = archive.log_from(group, base.as_ref().map_or(0, |base| base.log_from)).await?;
+        let mut firsts =
+            read_to_restore(|| archive.log_from(group, base.as_ref().map_or(0, |base| base.log_from))).await?;
         if let Some(base) = &base
             && !matches!(source.upto, Upto::Index(upto) if upto <= base.index)
             && firsts.first().is_none_or(|first| *first > base.index.saturating_add(1))
@@ -67,7 +69,8 @@ impl Replay {
     pub(crate) fn parts(&self, next: u64) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
         let skipped = self.firsts.partition_point(|first| *first <= next).saturating_sub(1);
         let firsts = self.firsts.iter().skip(skipped).copied();
-        let read = move |first| async move { (first, self.archive.log_part(self.group, first).await) };
+        let read =
+            move |first| async move { (first, read_to_restore(|| self.archive.log_part(self.group, first)).await) };
         let read = stream::iter(firsts).map(read).buffered(AHEAD).map(Some);
         // The end of the list is looked at as well: it may be too early.
         let read = read.chain(stream::iter([None]));
@@ -141,9 +144,9 @@ impl Replay {
 /// The part that begins before a base's log, and has the entry behind that base all the same: the base came into the archive
 /// when the next leader had looked there, and that one had the log still.
 async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, ArchiveError> {
-    let firsts = archive.log_from(base.group, base.gap.map_or(0, |gap| gap.from)).await?;
+    let firsts = read_to_restore(|| archive.log_from(base.group, base.gap.map_or(0, |gap| gap.from))).await?;
     let Some(first) = firsts.into_iter().rfind(|first| *first < base.log_from) else { return Ok(None) };
-    match archive.log_part(base.group, first).await {
+    match read_to_restore(|| archive.log_part(base.group, first)).await {
         // As one that the base was made for.
         Err(error) if error.is_lost() => Ok(None),
         part => Ok((part?.next() > base.index.saturating_add(1)).then_some(first)),

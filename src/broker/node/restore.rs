@@ -1,5 +1,7 @@
 //! A shard of a new cluster, made of what an archive has.
 
+mod progress;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -11,9 +13,10 @@ use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
+use self::progress::Progress;
 use super::Inner;
 use crate::{
-    archiving::{Replay, ReplayError, base_before, digest},
+    archiving::{Replay, ReplayError, base_before, digest, read_to_restore},
     catalogue::{Catalogue, Command, ShardSource},
     shard::Replica,
 };
@@ -69,9 +72,14 @@ impl Inner {
         let (shard, replica) = (replica.group.id(), replica.clone());
         self.spawn(async move {
             let (mut had_problem, mut done) = (false, false);
+            let mut progress = Progress::default();
             loop {
                 // Not again once all is taken and told: a shard that has got its members meanwhile would seem to lack nothing.
-                let restored = if done { None } else { Some(this.try_restore(&replica, &source, allow_partial).await) };
+                let restored = if done {
+                    None
+                } else {
+                    Some(this.try_restore(&replica, &source, allow_partial, &mut progress).await)
+                };
                 // Others may make it, as another shard, where this node was away for long. Or it is restored, and this
                 // node had not heard of that yet when it was started again.
                 let is_over = this.catalogue(|it| it.is_lost(shard) || it.source_of(shard).is_none());
@@ -81,6 +89,9 @@ impl Inner {
                 }
                 if let Some(restored) = restored {
                     done = restored.is_ok();
+                    if matches!(restored, Err(RestoreError::Refill(_))) {
+                        progress.forget_base();
+                    }
                     let problem = restored.map_or_else(|error| error.to_string(), |left_out| left_out.join("; "));
                     if had_problem || !problem.is_empty() {
                         tracing::warn!(shard, problem, done, "not all of the shard is restored");
@@ -139,6 +150,7 @@ impl Inner {
         replica: &Replica,
         source: &ShardSource,
         allow_partial: bool,
+        progress: &mut Progress,
     ) -> Result<Vec<String>, RestoreError> {
         let opener = self.settings.restore_from.as_ref().ok_or(RestoreError::NoSource)?;
         let folder = self.catalogue(|catalogue| catalogue.restoration.as_ref().map(|it| it.cluster.clone()));
@@ -162,7 +174,7 @@ impl Inner {
             let mut replay = Replay::open(archive, &from).await.map_err(RestoreError::from);
             if let Ok(Replay { base: Some(base), .. }) = &replay
                 && group.refilled_to() == 0
-                && let Err(error) = restore_base(archive, replica, base).await
+                && let Err(error) = restore_base(archive, replica, base, progress).await
             {
                 replay = Err(error);
             }
@@ -199,20 +211,30 @@ impl Inner {
     }
 }
 
-async fn restore_base(archive: &Archive, replica: &Replica, base: &Base) -> Result<(), RestoreError> {
+/// Takes a base, from the part on that an earlier attempt could not read.
+async fn restore_base(
+    archive: &Archive,
+    replica: &Replica,
+    base: &Base,
+    progress: &mut Progress,
+) -> Result<(), RestoreError> {
     let group = &replica.group;
-    group.begin_base().await?;
-    for number in 0..base.entry_parts {
-        group.base_entries(archive.base_entries(base, number).await?).await?;
+    let (next, mut at) = progress.resume(base);
+    if next == 0 {
+        group.begin_base().await?;
     }
-    let mut at = 0;
-    let parts = base.entry_parts..base.entry_parts + base.state_parts;
-    let last = parts.end.saturating_sub(1);
-    for number in parts {
-        let part = archive.base_state(base, number).await?;
-        let length = part.len() as u64;
-        group.base_state((base.term, base.index), at, part, number == last).await?;
-        at += length;
+    let parts = base.entry_parts.saturating_add(base.state_parts);
+    for number in next..parts {
+        if number < base.entry_parts {
+            let entries = read_to_restore(|| archive.base_entries(base, number)).await?;
+            group.base_entries(entries).await?;
+        } else {
+            let part = read_to_restore(|| archive.base_state(base, number)).await?;
+            let length = part.len() as u64;
+            group.base_state((base.term, base.index), at, part, number + 1 == parts).await?;
+            at += length;
+        }
+        progress.took(number + 1, at);
     }
     Ok(())
 }

@@ -116,6 +116,36 @@ async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluste
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_base_goes_on_with_the_part_that_could_not_be_read() {
+    in_time(async {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path());
+        let (cluster, client) = with_thirty(&archive).await;
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+        let cut = archive.backup("nightly").await.unwrap().shards.into_iter().find(|cut| cut.group == 1).unwrap();
+        let base = archive.base(1, &cut.base).await.unwrap();
+        assert!(base.entry_parts > 0, "{base:?}");
+        let [first, later] = [0, base.entry_parts].map(|number| archive.name_of_base_part(1, &base.id, number));
+        let aside = directory.path().join("aside");
+        std::fs::rename(directory.path().join(&later), &aside).unwrap();
+
+        let cluster = restoring(1, &archive, RestoreTarget::Backup("nightly".into()), false).await;
+        let is_told = || cluster.node(0).restoration().is_some_and(|view| view.problems.join("; ").contains(&later));
+        until("the part is named", is_told).await;
+        // Whoever began again would not get past it.
+        std::fs::remove_file(directory.path().join(first)).unwrap();
+        std::fs::rename(&aside, directory.path().join(&later)).unwrap();
+        cluster.all_serve().await;
+        for (number, name) in (0..).zip(QUEUES) {
+            assert_eq!(content(&cluster, name, 10).await, of_queue(0..30, number), "{name}");
+        }
+    })
+    .await;
+}
+
 /// Until a shard has all of its mirrors there is one copy of it: where that is lost, the archive has it still.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_others_have_what_it_has() {

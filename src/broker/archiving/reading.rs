@@ -1,0 +1,61 @@
+//! A read of a restore, from an archive that may be away for a moment.
+
+use std::time::Duration;
+
+use ferrymq_archive::ArchiveError;
+use tokio::time::{Instant, sleep};
+
+use super::base::{PAUSE, is_passing};
+
+/// How long a read is tried again. Much less than for a backup: nobody is told meanwhile, and the address may be wrong.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Reads something for a restore, also where the archive is away for a moment. What is damaged, missing or refused is said at
+/// once.
+pub(crate) async fn read_to_restore<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
+where
+    F: Future<Output = Result<T, ArchiveError>>,
+{
+    // From the first failure on: a request that gets no answer takes longer than all of the patience.
+    let mut failed: Option<Instant> = None;
+    loop {
+        match read().await {
+            Err(error) if is_passing(&error) && failed.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
+            found => return found,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::RefCell, future::ready, os::unix::fs::symlink};
+
+    use ferrymq_archive::{Archive, Destination, Place};
+    use tempfile::TempDir;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_read_that_fails_is_tried_again_for_a_while_and_one_of_what_is_missing_is_not() {
+        let directory = TempDir::new().unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        // A link to itself cannot be read, and is not missing.
+        let file = directory.path().join(archive.name_of_cluster());
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        symlink(&file, &file).unwrap();
+        let mut failures = Vec::new();
+        for _ in 0..30 {
+            failures.push(archive.cluster_record().await.unwrap_err());
+        }
+        let missing = archive.backup("nothing").await.unwrap_err();
+        tokio::time::pause();
+        let moment = failures.split_off(27);
+        for (errors, is_read) in [(moment, true), (failures, false), (vec![missing], false)] {
+            let errors = RefCell::new(errors);
+            let read = read_to_restore(|| ready(errors.borrow_mut().pop().map_or(Ok(()), Err))).await;
+            assert_eq!(read.is_ok(), is_read, "{read:?}");
+        }
+    }
+}
