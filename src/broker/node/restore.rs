@@ -93,6 +93,7 @@ impl Inner {
                         progress.forget_base();
                     }
                     let problem = restored.map_or_else(|error| error.to_string(), |left_out| left_out.join("; "));
+                    progress.ended(replica.group.refilled_to(), !problem.is_empty());
                     if had_problem || !problem.is_empty() {
                         tracing::warn!(shard, problem, done, "not all of the shard is restored");
                         had_problem = true;
@@ -174,7 +175,7 @@ impl Inner {
             let mut replay = Replay::open(archive, &from).await.map_err(RestoreError::from);
             if let Ok(Replay { base: Some(base), .. }) = &replay
                 && group.refilled_to() == 0
-                && let Err(error) = restore_base(archive, replica, base, progress).await
+                && let Err(error) = self.restore_base(archive, replica, base, progress).await
             {
                 replay = Err(error);
             }
@@ -194,7 +195,10 @@ impl Inner {
         let mut parts = std::pin::pin!(replay.parts(group.refilled_to()));
         while let Some(part) = parts.next().await {
             match part {
-                Ok(part) => group.refill(committed(part)).await?,
+                Ok(part) => {
+                    group.refill(committed(part)).await?;
+                    self.got_on(replica, 0, progress).await;
+                }
                 Err(error) => {
                     leave_out(error.into())?;
                     leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
@@ -209,34 +213,50 @@ impl Inner {
         }
         Ok(left_out)
     }
-}
 
-/// Takes a base, from the part on that an earlier attempt could not read.
-async fn restore_base(
-    archive: &Archive,
-    replica: &Replica,
-    base: &Base,
-    progress: &mut Progress,
-) -> Result<(), RestoreError> {
-    let group = &replica.group;
-    let (next, mut at) = progress.resume(base);
-    if next == 0 {
-        group.begin_base().await?;
-    }
-    let parts = base.entry_parts.saturating_add(base.state_parts);
-    for number in next..parts {
-        if number < base.entry_parts {
-            let entries = read_to_restore(|| archive.base_entries(base, number)).await?;
-            group.base_entries(entries).await?;
-        } else {
-            let part = read_to_restore(|| archive.base_state(base, number)).await?;
-            let length = part.len() as u64;
-            group.base_state((base.term, base.index), at, part, number + 1 == parts).await?;
-            at += length;
+    /// Takes a base, from the part on that an earlier attempt could not read.
+    async fn restore_base(
+        &self,
+        archive: &Archive,
+        replica: &Replica,
+        base: &Base,
+        progress: &mut Progress,
+    ) -> Result<(), RestoreError> {
+        let group = &replica.group;
+        let (next, mut at) = progress.resume(base);
+        if next == 0 {
+            group.begin_base().await?;
         }
-        progress.took(number + 1, at);
+        let parts = base.entry_parts.saturating_add(base.state_parts);
+        for number in next..parts {
+            if number < base.entry_parts {
+                let entries = read_to_restore(|| archive.base_entries(base, number)).await?;
+                group.base_entries(entries).await?;
+            } else {
+                let part = read_to_restore(|| archive.base_state(base, number)).await?;
+                let length = part.len() as u64;
+                group.base_state((base.term, base.index), at, part, number + 1 == parts).await?;
+                at += length;
+            }
+            progress.took(number + 1, at);
+            self.got_on(replica, number + 1, progress).await;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Clears the problem of an earlier attempt once this one is past it, with so many parts of a base. The rest may take hours,
+    /// and whoever watches gives up where a problem stays.
+    async fn got_on(&self, replica: &Replica, parts: u32, progress: &mut Progress) {
+        if !progress.gets_past_problem(replica.group.refilled_to(), parts) {
+            return;
+        }
+        let shard = replica.group.id();
+        if let Err(error) = self.change(Command::RestoreProblem { shard, problem: String::new() }).await {
+            tracing::debug!(shard, %error, "that the restore of the shard goes on was not told");
+        } else {
+            progress.problem_is_cleared();
+        }
+    }
 }
 
 fn committed(part: LogPart) -> Committed {

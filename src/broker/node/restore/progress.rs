@@ -9,6 +9,10 @@ pub(super) struct Progress {
     base: Option<Base>,
     /// How many of its parts the replica has, and how many bytes of its state.
     taken: (u32, u64),
+    /// The furthest that any attempt got: entries of the log, and before there are any, parts of a base.
+    furthest: (u64, u32),
+    /// The catalogue may have a problem that an earlier attempt ended with.
+    has_problem: bool,
 }
 
 impl Progress {
@@ -28,5 +32,52 @@ impl Progress {
     /// The replica may have let go of what it had of the base.
     pub(super) fn forget_base(&mut self) {
         self.base = None;
+    }
+
+    /// An attempt has ended, and left the replica with so many entries.
+    pub(super) fn ended(&mut self, entries: u64, has_problem: bool) {
+        self.furthest = self.furthest.max((entries, 0));
+        self.has_problem = has_problem;
+    }
+
+    /// The replica has so many entries, and so many parts of a base. Whether there is a problem that is over by that: one that
+    /// stays lets no attempt get further than those before it.
+    pub(super) fn gets_past_problem(&mut self, entries: u64, parts: u32) -> bool {
+        let is_further = (entries, parts) > self.furthest;
+        self.furthest = self.furthest.max((entries, parts));
+        is_further && self.has_problem
+    }
+
+    /// The catalogue has no problem of the shard any more.
+    pub(super) fn problem_is_cleared(&mut self) {
+        self.has_problem = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_problem_is_over_when_an_attempt_gets_further_than_all_before_it() {
+        let mut progress = Progress::default();
+        assert!(!progress.gets_past_problem(0, 2), "there is none");
+        progress.ended(0, true);
+        // The base begins again, as on a full disk.
+        assert!(!progress.gets_past_problem(0, 1));
+        progress.ended(0, true);
+        assert!(!progress.gets_past_problem(0, 2));
+        assert!(progress.gets_past_problem(0, 3));
+        assert!(progress.gets_past_problem(10, 0), "the catalogue was not reached");
+        progress.problem_is_cleared();
+        assert!(!progress.gets_past_problem(20, 0));
+    }
+
+    #[test]
+    fn what_a_replica_had_before_a_restart_ends_no_problem() {
+        let mut progress = Progress::default();
+        progress.ended(10, true);
+        assert!(!progress.gets_past_problem(10, 0));
+        assert!(progress.gets_past_problem(11, 0));
     }
 }
