@@ -6,9 +6,16 @@ pub(crate) fn are_same(one: &str, other: &str) -> bool {
     one == other || billionths(one).is_some_and(|worth| billionths(other) == Some(worth))
 }
 
-/// What a quantity is worth: Kubernetes rounds up to billionths. None where the text is no quantity, has a sign, or is more
+/// How many bytes a quantity is that was read from Kubernetes, where `1.2Gi` is `1288490188800m`. A fraction of a byte is rounded
+/// up, as in the size of a spec: else a volume of that size would never be as large as it is to be.
+pub(crate) fn bytes(text: &str) -> Option<u64> {
+    u64::try_from(billionths(text)?.div_ceil(1_000_000_000)).ok()
+}
+
+/// What a quantity is worth: Kubernetes rounds up to billionths. None where the text is no quantity, is negative, or is more
 /// than can be counted.
 fn billionths(text: &str) -> Option<u128> {
+    let text = text.strip_prefix('+').unwrap_or(text);
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at_checked(end)?;
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
@@ -62,6 +69,26 @@ mod tests {
         ] {
             assert!(are_same(asked, written), "{asked} and {written}");
         }
+    }
+
+    #[test]
+    fn a_size_that_is_read_back_has_as_many_bytes_as_in_the_spec() {
+        for (asked, written) in [
+            ("1.2Gi", "1288490188800m"),
+            ("1.1Gi", "1181116006400m"),
+            ("1.2Gi", "1288490189"),
+            // Of a claim, Kubernetes rounds up to thousandths.
+            ("1.0001Gi", "1073849198183m"),
+            ("1e9", "1e9"),
+            ("1.5e9", "1500e6"),
+            ("1000000000.5e0", "1000000000500e-3"),
+            ("1Gi", "+1Gi"),
+            ("7Ei", "7Ei"),
+        ] {
+            let in_spec = ferrymq_api::Quantity(asked.to_owned()).bytes().unwrap();
+            assert_eq!(bytes(written), Some(in_spec), "{asked} and {written}");
+        }
+        assert_eq!([bytes("-1Gi"), bytes("plenty"), bytes("1e20")], [None; 3]);
     }
 
     #[test]

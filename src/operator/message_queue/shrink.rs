@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use ferrymq_admin_api::{ClusterStatus, DiskUse};
-use ferrymq_api::{Cluster, Quantity};
+use ferrymq_api::Cluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
         scale::{Step, is_emptied, most_mirrors, pods_for},
         volumes::{self, Size},
     },
-    names,
+    names, quantity,
 };
 
 /// A volume is this full at most, of a hundred, with what it is to take of that which is on the disks now.
@@ -91,7 +91,7 @@ fn draining(view: &ClusterStatus, wanted: u32) -> Option<u32> {
 fn template_size(set: Option<&StatefulSet>) -> Option<u64> {
     let templates = set?.spec.as_ref()?.volume_claim_templates.as_ref()?;
     let requests = templates.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    Quantity(requests.get("storage")?.0.clone()).bytes().ok()
+    quantity::bytes(&requests.get("storage")?.0)
 }
 
 /// Why smaller volumes cannot be.
@@ -217,6 +217,14 @@ mod tests {
         assert_eq!(decided(&observed("1Gi", &emptying)), (4, Step::Wait(vec![(2, 4)])));
         let emptied = [(0, 9, false), (1, 9, false), (2, 0, true), (3, 9, false)];
         assert_eq!(decided(&observed("1Gi", &emptied)), (4, Step::Remove(2)));
+    }
+
+    #[test]
+    fn a_template_with_a_fraction_of_a_byte_is_made_anew_only_for_another_size() {
+        let observed = observed("1288490188800m", &THREE);
+        assert_eq!(decided(&observed), (3, Step::Retemplate));
+        let step = decide(&cluster("{replicas: 3, storage: {size: 1.2Gi}}"), &observed).step;
+        assert!(matches!(step, Step::Await(_)), "{step:?}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! StatefulSet makes later still has the size of its template, and is told in the same way.
 
 use ferrymq_admin_api::DiskUse;
-use ferrymq_api::{Cluster, MessageQueue, Quantity};
+use ferrymq_api::{Cluster, MessageQueue};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{
     Api, ResourceExt,
@@ -15,7 +15,7 @@ use crate::{
     context::Context,
     error::ReconcileError,
     message_queue::{act::Done, dereference::Observed},
-    names,
+    names, quantity,
 };
 
 /// A disk that is as full as that, of a hundred, is told of; with `autoGrow` its volume grows.
@@ -132,15 +132,11 @@ fn smaller(wanted: &Size, observed: &Observed, size: impl Fn(&PersistentVolumeCl
 }
 
 fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
-    bytes(claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?)
+    quantity::bytes(&claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
 }
 
 fn capacity(claim: &PersistentVolumeClaim) -> Option<u64> {
-    bytes(claim.status.as_ref()?.capacity.as_ref()?.get("storage")?)
-}
-
-fn bytes(quantity: &k8s_openapi::apimachinery::pkg::api::resource::Quantity) -> Option<u64> {
-    Quantity(quantity.0.clone()).bytes().ok()
+    quantity::bytes(&claim.status.as_ref()?.capacity.as_ref()?.get("storage")?.0)
 }
 
 /// Tells the claims that are too small. What is refused is noted, tried again ever more seldom, and keeps nothing else from
@@ -215,6 +211,20 @@ mod tests {
         assert_eq!((too_small(&size, &some), growing(&size, &some)), (vec![0], vec![1]));
         let done = observed([("2Gi", "2Gi"), ("3Gi", "3Gi"), ("2Gi", "2Gi")]);
         assert_eq!((too_small(&size, &done), growing(&size, &done)), (vec![], vec![]));
+    }
+
+    #[test]
+    fn a_volume_with_a_fraction_of_a_byte_grows_and_shrinks_only_for_another_size() {
+        let stored = "1288490188800m";
+        let observed = observed([(stored, stored), (stored, "1288490189"), (stored, "2Gi")]);
+        let changes = |storage: &str| {
+            let size = wanted(&cluster(&format!("{{storage: {{{storage}}}}}")), &observed);
+            [too_small(&size, &observed).len(), growing(&size, &observed).len(), too_large(&size, &observed).len()]
+        };
+        assert_eq!(changes("size: 1.2Gi"), [0, 0, 0]);
+        assert_eq!(changes("size: 1.2Gi, autoGrow: {limit: 2Gi}"), [0, 0, 0]);
+        assert_eq!(changes("size: 2Gi"), [3, 0, 0]);
+        assert_eq!(changes("size: 1Gi"), [0, 0, 3]);
     }
 
     #[test]
