@@ -1,4 +1,4 @@
-//! One edit that lets more in by the NetworkPolicy, and fewer by a Service that is refused.
+//! One edit that lets more in by the NetworkPolicy, and fewer by a Service that is refused; or the other way round.
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -89,4 +89,57 @@ async fn a_peer_is_replaced_at_once_while_a_service_that_lets_the_same_in_is_ref
         assert_eq!(let_in(&server), blocks(&["10.50.0.0/16"]));
     })
     .await;
+}
+
+fn balancer(ranges: &[&str]) -> Value {
+    json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ranges})
+}
+
+/// The type and the ranges of the listener's Service, as a spec asks for them.
+fn exposed(server: &ApiServer) -> Value {
+    let mut spec = server.object("services/orders-ext-amqp").unwrap()["spec"].clone();
+    spec.as_object_mut().unwrap().retain(|field, _| ["type", "loadBalancerSourceRanges"].contains(&field.as_str()));
+    spec
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_lets_fewer_in_but_not_more_while_the_policy_is_refused() {
+    let (before, fewer) = (balancer(&["10.20.0.0/16", "10.30.0.0/16"]), balancer(&["10.20.0.0/16"]));
+    for expose in [json!({"type": "LoadBalancer"}), json!({"type": "NodePort"}), balancer(&["10.0.0.0/8"])] {
+        let server = ApiServer::new(Weather::Fine);
+        ask_for(&server, &[], &before);
+        under(&server, async {
+            sleep(MINUTE).await;
+            server.set(Weather::RefusesOne(POLICY, refusal(422, "spec.ingress: Invalid value")));
+            ask_for(&server, &["10.20.0.0/16"], &expose);
+            sleep(2 * MINUTE).await;
+            assert_eq!(exposed(&server), before, "more come in from outside");
+
+            ask_for(&server, &["10.20.0.0/16"], &fewer);
+            sleep(2 * MINUTE).await;
+            assert_eq!(exposed(&server), fewer);
+
+            ask_for(&server, &["10.20.0.0/16"], &expose);
+            server.set(Weather::Fine);
+            sleep(3 * MINUTE).await;
+            assert_eq!(exposed(&server), expose, "it goes on by itself");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_policy_and_a_service_that_are_both_to_let_others_in_do_not_wait_for_each_other() {
+    for expose in [balancer(&["10.30.0.0/16"]), json!({"type": "NodePort"})] {
+        let server = ApiServer::new(Weather::Fine);
+        ask_for(&server, &["10.40.0.0/16"], &balancer(&["10.20.0.0/16"]));
+        under(&server, async {
+            sleep(MINUTE).await;
+            ask_for(&server, &["10.50.0.0/16"], &expose);
+            sleep(3 * MINUTE).await;
+            assert_eq!(exposed(&server), expose);
+            assert_eq!(let_in(&server), blocks(&["10.50.0.0/16"]));
+        })
+        .await;
+    }
 }

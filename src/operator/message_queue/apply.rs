@@ -11,7 +11,7 @@ use crate::{
     backoff::{LONGEST, pause},
     context::Context,
     error::ReconcileError,
-    message_queue::{dereference::Observed, strays, trouble::Trouble},
+    message_queue::{dereference::Observed, strays, trouble::Trouble, widening::lets_more_in},
     names::{self, FIELD_MANAGER},
     objects::{Kind, Object, difference, fingerprint, is_there, other_writers},
 };
@@ -29,8 +29,8 @@ pub(crate) struct Written {
 }
 
 /// Writes what differs, and gives what was written. What is refused of that which brokers' pods can do without is noted, and
-/// keeps nothing else from being done; but no listener is exposed before the NetworkPolicy says who may come. One that
-/// is held does not: it has the peers of before for a listener.
+/// keeps nothing else from being done; but no listener is exposed, or to more, before the NetworkPolicy says who may come. One
+/// that is held does not: it has the peers of before for a listener.
 pub(crate) async fn write(
     cluster: &Cluster,
     objects: &[Object],
@@ -56,7 +56,9 @@ pub(crate) async fn write(
             awaits_policy &= object.kind != Kind::NetworkPolicy;
             continue;
         }
-        if (awaits_policy || is_policy_held) && exposes(cluster, object, there.as_ref()) {
+        // A policy is held for Services that are to let fewer in: those cannot wait for the end of that.
+        let narrows = there.as_ref().is_some_and(|there| lets_more_in(there, &object.value));
+        if (awaits_policy || (is_policy_held && !narrows)) && exposes(cluster, object, there.as_ref()) {
             continue;
         }
         let write = one(&cluster.namespace, object, there.as_ref(), context);
@@ -89,12 +91,11 @@ pub(crate) async fn write(
     fought_for.map_or(Ok(written), Err)
 }
 
-/// Whether writing an object opens a way to a listener: its Service is new, or led to it only from within so far.
+/// Whether writing an object opens a way to a listener: its Service is new, or lets in some whom it did not so far.
 fn exposes(cluster: &Cluster, object: &Object, there: Option<&Value>) -> bool {
-    let is_within = |service: &Value| service.pointer("/spec/type").and_then(Value::as_str) == Some("ClusterIP");
     object.kind == Kind::Service
         && ![names::nodes_service(&cluster.name), names::client_service(&cluster.name)].contains(&object.name)
-        && there.is_none_or(|there| is_within(there) && !is_within(&object.value))
+        && there.is_none_or(|there| lets_more_in(&object.value, there))
 }
 
 /// Somebody who changes an object back each time it is written (a webhook, another controller), or deletes it, is not

@@ -1,5 +1,8 @@
 //! One edit can let more in by the NetworkPolicy and fewer by a Service. The new policy with the old Service would let in whom
 //! neither spec does: so the policy lets nobody new come to a listener until its Services let in no more than planned. Pure.
+//!
+//! The other way round, a Service lets nobody new in until the policy is written. Where each is to let in others than before,
+//! one must be first: a Service that the policy waits for needs only the policy as it is held, which can always be written.
 
 use ferrymq_api::ListenerPort;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
@@ -39,13 +42,21 @@ pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Ob
 pub(super) fn lagging<'a>(planned: &'a [Object], observed: &'a Observed) -> impl Iterator<Item = &'a DynamicObject> {
     let changed = planned.iter().filter(|object| object.kind == Kind::Service).filter_map(move |object| {
         let there = observed.objects.get(&(Kind::Service, object.name.clone()))?;
-        let (old, new) = (&there.data["spec"], &object.value["spec"]);
-        (old["type"] != new["type"] || !is_within(sources(old), sources(new))).then_some(there)
+        lets_more_in(&there.data, &object.value).then_some(there)
     });
     let going = observed.surplus.iter().filter_map(move |surplus| surplus.going(Kind::Service, planned));
-    changed.chain(going).filter(|service| {
-        matches!(service.data.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
-    })
+    changed.chain(going.filter(|service| leads_in(&service.data)))
+}
+
+/// Whether a Service may let somebody in from outside whom another one does not. That can be so of each of the two.
+pub(super) fn lets_more_in(service: &Value, other: &Value) -> bool {
+    let (spec, other) = (&service["spec"], &other["spec"]);
+    leads_in(service) && (spec["type"] != other["type"] || !is_within(sources(spec), sources(other)))
+}
+
+/// Whether a Service is reached from outside.
+fn leads_in(service: &Value) -> bool {
+    matches!(service.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
 }
 
 /// Whom the spec of a Service lets in, which is everybody where the list is empty.
