@@ -19,6 +19,7 @@
 //! | `log.rs`, `log_index.rs`, `kept.rs` | a group's log in the journal, and what the machine needs of it; where all that lies |
 //! | `log/storage.rs`, `log/moving.rs` | that log, as openraft reads and writes it, and what of it is written again |
 //! | `snapshot.rs`, `incoming.rs`, `state.rs` | a machine's state as a file, and as it comes in from another replica; a piece of it in memory at a time |
+//! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent |
 //! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |
 //! | `page_file.rs` | pages of long tables that nobody looks at, on the disk for as long as the process runs |
 //! | `damage.rs` | [`Damage`]: what the disk no longer has as it was written, and who is told |
@@ -59,6 +60,7 @@ mod page_file;
 mod refill;
 mod rewriting;
 mod runtime;
+mod seal;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod snapshot;

@@ -273,12 +273,13 @@ impl<M: Machine> RaftStateMachine<Types> for Host<M> {
         }
     }
 
+    /// Asked before each attempt to send it, also to who is away. Nothing is applied meanwhile.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        if self.found.is_some() {
+        if self.found.as_ref().is_some_and(|found| !found.snapshot.has_broken_seal()) {
             return Ok(self.found.clone());
         }
         let file = self.file.clone();
-        blocking(move || file.read_needed()).await
+        blocking(move || file.read_to_send()).await
     }
 }
 
@@ -400,7 +401,7 @@ mod tests {
         meta
     }
 
-    /// All of it is read before it is sent. A leader that tells nobody for that long that it is there leads no more.
+    /// All of it may be read before it is sent. A leader that tells nobody for that long that it is there leads no more.
     #[test]
     fn a_snapshot_is_read_where_that_holds_up_nobody() {
         one_thread::run(async {

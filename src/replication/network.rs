@@ -162,10 +162,21 @@ impl Connection {
             }
         }
         let mut offset = 0;
+        let mut check = snapshot.snapshot.seal().map(|seal| (seal, seal.begin()));
         loop {
             let saved = snapshot.snapshot.clone();
-            let chunk = reading(move || saved.read(offset, CHUNK)).await.map_err(unreadable)?;
+            let chunk = reading(move || saved.read(offset, CHUNK).inspect_err(|_| saved.break_seal()))
+                .await
+                .map_err(unreadable)?;
             let last = offset + chunk.len() as u64 == snapshot.snapshot.length();
+            if let Some((seal, checksum)) = &mut check {
+                checksum.add(&chunk);
+                // With the last piece it would be installed.
+                if last && !seal.matches(checksum) {
+                    seal.set_broken();
+                    return Err(unreadable(io::Error::other("the snapshot is not as it was written")));
+                }
+            }
             let put = |out: &mut BytesMut| {
                 out.write_u64(offset);
                 out.write_u8(u8::from(last));

@@ -19,6 +19,7 @@ use crate::{
     codec,
     damage::{Damage, Failure},
     log::GroupLog,
+    seal::{Checksum, Seal},
     state::{Saved, State},
     types::{GroupId, LogId, Snapshot, SnapshotMeta},
 };
@@ -114,7 +115,16 @@ pub(crate) struct SnapshotFile {
     written: Arc<Mutex<Written>>,
     /// What was read when the store was opened, for the first who asks, and the file's bytes.
     found: Arc<Mutex<Option<(Snapshot, u64)>>>,
+    /// What was last written or read.
+    known: Arc<Mutex<Option<Known>>>,
     failure: Failure,
+}
+
+/// A snapshot without its file: one that is kept open keeps its space when another takes its place.
+#[derive(Clone)]
+struct Known {
+    meta: SnapshotMeta,
+    seal: Arc<Seal>,
 }
 
 /// What this process has written.
@@ -137,7 +147,7 @@ enum Attempt {
 impl SnapshotFile {
     pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, found: Option<(Snapshot, u64)>, failure: Failure) -> Self {
         let found = Arc::new(Mutex::new(found));
-        Self { disk, path, size: Arc::default(), written: Arc::default(), found, failure }
+        Self { disk, path, size: Arc::default(), written: Arc::default(), found, known: Arc::default(), failure }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -176,12 +186,32 @@ impl SnapshotFile {
         };
         let Some((snapshot, size)) = read else { return Ok(None) };
         self.size.store(size, Ordering::Relaxed);
+        self.remember(&snapshot);
         Ok(Some(snapshot))
     }
 
     /// The same for a replica that stops without it: whatever goes wrong ends the node.
     pub(crate) fn read_needed(&self) -> io::Result<Option<Snapshot>> {
         self.read().inspect_err(|error| self.failure.unreadable_snapshot(error)).map_err(io::Error::other)
+    }
+
+    /// The same for who checks the state by its seal as it sends it: of a file that is known, only the head is read.
+    pub(crate) fn read_to_send(&self) -> io::Result<Option<Snapshot>> {
+        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(Known { meta, seal }) = known
+            && !seal.is_broken()
+            && let Ok(file) = self.disk.open(&self.path)
+            && seal.fits(&*file)
+        {
+            return Ok(Some(Snapshot { meta, snapshot: Saved::sealed(file, seal) }));
+        }
+        self.read_needed()
+    }
+
+    /// Where another has taken its place meanwhile, the seal does not fit that one.
+    fn remember(&self, snapshot: &Snapshot) {
+        let known = snapshot.snapshot.seal().map(|seal| Known { meta: snapshot.meta.clone(), seal: seal.clone() });
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }
 
     /// Writes it once the log that it was made of is on the disk, and gives what lies there then: a later one, where that was
@@ -229,7 +259,9 @@ impl SnapshotFile {
             Ok((snapshot, bytes)) => {
                 written.last = meta.last_log_id;
                 self.size.store(bytes, Ordering::Relaxed);
-                Ok(Attempt::Done(Snapshot { meta, snapshot }))
+                let snapshot = Snapshot { meta, snapshot };
+                self.remember(&snapshot);
+                Ok(Attempt::Done(snapshot))
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
                 Ok(Attempt::Full(state))
@@ -268,8 +300,7 @@ fn write(disk: &dyn Disk, path: &Path, meta: &SnapshotMeta, state: &dyn State) -
     let mut checksum = Checksum::default();
     checksum.add(&head);
     file.write_at(&head, CHECKSUM_BYTES)?;
-    let from = CHECKSUM_BYTES + head.len() as u64;
-    let mut end = from;
+    let mut end = CHECKSUM_BYTES + head.len() as u64;
     state.write(&mut |piece| {
         checksum.add(piece);
         file.write_at(piece, end)?;
@@ -278,7 +309,7 @@ fn write(disk: &dyn Disk, path: &Path, meta: &SnapshotMeta, state: &dyn State) -
     })?;
     file.write_at(&checksum.sum().to_le_bytes(), 0)?;
     replacement.finish()?;
-    Ok((Saved::new(file, from, end - from), end))
+    Ok((Saved::sealed(file, Arc::new(Seal::new(checksum.sum(), &head, end))), end))
 }
 
 /// The snapshot in a file, every byte of it checked, and the file's bytes; none where there is no such file.
@@ -315,8 +346,8 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<(Snapshot, u64
         return Err(malformed(Malformed::Unknown { field: "format", value: format.into() }));
     }
     let meta = codec::take_snapshot_meta(&mut from).map_err(malformed)?;
-    let head = (head.len() - from.left()) as u64;
-    Ok(Some((Snapshot { meta, snapshot: Saved::new(file, CHECKSUM_BYTES + head, length - head) }, bytes)))
+    let seal = Arc::new(Seal::new(expected, &head[..head.len() - from.left()], bytes));
+    Ok(Some((Snapshot { meta, snapshot: Saved::sealed(file, seal) }, bytes)))
 }
 
 /// Removes a snapshot, where it is there; returns when that is on disk.
@@ -324,25 +355,6 @@ pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => path.parent().map_or(Ok(()), |directory| disk.sync_directory(directory)),
-    }
-}
-
-#[derive(Debug)]
-struct Checksum(crc_fast::Digest);
-
-impl Default for Checksum {
-    fn default() -> Self {
-        Self(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi))
-    }
-}
-
-impl Checksum {
-    fn add(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
-    }
-
-    fn sum(&self) -> u32 {
-        self.0.finalize() as u32
     }
 }
 

@@ -6,6 +6,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use ferrymq_journal::DiskFile;
 use ferrymq_wire::{Fields, Malformed};
 
+use crate::seal::Seal;
+
 /// Bytes of a state that are in memory at a time.
 const PIECE: usize = 256 << 10;
 /// The most bytes of a state that are taken into memory as a whole.
@@ -33,11 +35,34 @@ pub(crate) struct Saved {
     file: Arc<dyn DiskFile>,
     from: u64,
     length: u64,
+    /// None of a state that has come in, and is no snapshot yet.
+    seal: Option<Arc<Seal>>,
 }
 
 impl Saved {
     pub(crate) fn new(file: Arc<dyn DiskFile>, from: u64, length: u64) -> Self {
-        Self { file, from, length }
+        Self { file, from, length, seal: None }
+    }
+
+    /// The state in a snapshot's file.
+    pub(crate) fn sealed(file: Arc<dyn DiskFile>, seal: Arc<Seal>) -> Self {
+        let (from, length) = seal.state();
+        Self { file, from, length, seal: Some(seal) }
+    }
+
+    pub(crate) fn seal(&self) -> Option<&Arc<Seal>> {
+        self.seal.as_ref()
+    }
+
+    /// It was not read as it was written.
+    pub(crate) fn break_seal(&self) {
+        if let Some(seal) = &self.seal {
+            seal.set_broken();
+        }
+    }
+
+    pub(crate) fn has_broken_seal(&self) -> bool {
+        self.seal.as_ref().is_some_and(|seal| seal.is_broken())
     }
 
     pub(crate) fn length(&self) -> u64 {

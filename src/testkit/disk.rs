@@ -156,6 +156,12 @@ impl SimulatedDisk {
         self.machine.lock().operations
     }
 
+    /// Bytes read so far of the file that has this name now.
+    #[must_use]
+    pub fn bytes_read(&self, path: &Path) -> u64 {
+        self.machine.lock().file(path).map_or(0, |file| file.bytes_read)
+    }
+
     /// Syncs of files so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
@@ -307,9 +313,10 @@ impl DiskFile for SimulatedFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.disk.look(|world| match world.inode(self.file)?.read(buffer, offset) {
-            true => Ok(()),
-            false => Err(io::ErrorKind::UnexpectedEof.into()),
+        self.disk.look(|world| {
+            let file = world.inode(self.file)?;
+            file.bytes_read += buffer.len() as u64;
+            if file.read(buffer, offset) { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
         })
     }
 

@@ -23,6 +23,8 @@ pub(crate) struct File {
     durable: Content,
     /// Sectors that the next sync writes.
     dirty: BTreeSet<u64>,
+    /// Bytes that were asked of it so far.
+    pub(crate) bytes_read: u64,
 }
 
 impl File {
