@@ -143,3 +143,49 @@ async fn the_policy_and_a_service_that_are_both_to_let_others_in_do_not_wait_for
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn everybody_waits_for_any_change_of_a_service_and_a_new_peer_for_its_class() {
+    let class = json!({"type": "LoadBalancer", "loadBalancerClass": "example.com/internal"});
+    let annotated = json!({"type": "LoadBalancer", "annotations": {"example.com/scheme": "internal"}});
+    for (from, expose, mode) in [
+        (vec![], &class, "Managed"),
+        (vec![], &annotated, "Managed"),
+        (vec![], &annotated, "Disabled"),
+        (vec!["10.0.0.0/8"], &class, "Managed"),
+    ] {
+        let server = ApiServer::new(Weather::Fine);
+        let before = ["10.20.0.0/16"];
+        ask_for(&server, &before, &json!({"type": "LoadBalancer"}));
+        under(&server, async {
+            sleep(MINUTE).await;
+            refuse_service(&server);
+            ask_for(&server, &from, expose);
+            server.ask_for("networkPolicy", json!({"mode": mode}));
+            sleep(2 * MINUTE).await;
+            assert_eq!(let_in(&server), blocks(&before), "{mode}, {expose}: more come in from outside");
+            server.set(Weather::Fine);
+            sleep(3 * MINUTE).await;
+            assert!(!server.has(POLICY) || let_in(&server) != blocks(&before), "it goes on by itself");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_only_lets_more_in_does_not_wait_for_the_policy_that_waits_for_it() {
+    let class = json!({"type": "LoadBalancer", "loadBalancerClass": "example.com/internal"});
+    for (from, expose) in [(vec![], json!({"type": "LoadBalancer"})), (vec!["10.0.0.0/8"], class)] {
+        let server = ApiServer::new(Weather::Fine);
+        let before = ["10.40.0.0/16"];
+        ask_for(&server, &before, &balancer(&["10.20.0.0/16"]));
+        under(&server, async {
+            sleep(MINUTE).await;
+            ask_for(&server, &from, &expose);
+            sleep(3 * MINUTE).await;
+            assert_eq!(exposed(&server), json!({"type": "LoadBalancer"}));
+            assert_ne!(let_in(&server), blocks(&before));
+        })
+        .await;
+    }
+}

@@ -1,7 +1,7 @@
 //! The writes of Kubernetes objects, in the order in which the pods need them. What is there already as it is wanted is not
 //! written again.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use ferrymq_api::Cluster;
 use kube::api::{Patch, PatchParams, PostParams};
@@ -30,11 +30,11 @@ pub(crate) struct Written {
 
 /// Writes what differs, and gives what was written. What is refused of that which brokers' pods can do without is noted, and
 /// keeps nothing else from being done; but no listener is exposed, or to more, before the NetworkPolicy says who may come. One
-/// that is held does not: it has the peers of before for a listener.
+/// that is held, for the Services that are `awaited`, does not: it has the peers of before for a listener.
 pub(crate) async fn write(
     cluster: &Cluster,
     objects: &[Object],
-    is_policy_held: bool,
+    awaited: &BTreeSet<String>,
     observed: &Observed,
     context: &Context,
     setback: &mut Option<Trouble>,
@@ -56,9 +56,10 @@ pub(crate) async fn write(
             awaits_policy &= object.kind != Kind::NetworkPolicy;
             continue;
         }
-        // A policy is held for Services that are to let fewer in: those cannot wait for the end of that.
+        // A Service that the policy is held for cannot wait for the end of that, nor does one that is to let fewer in.
         let narrows = there.as_ref().is_some_and(|there| lets_more_in(there, &object.value));
-        if (awaits_policy || (is_policy_held && !narrows)) && exposes(cluster, object, there.as_ref()) {
+        let awaits_release = !awaited.is_empty() && !awaited.contains(&object.name) && !narrows;
+        if (awaits_policy || awaits_release) && exposes(cluster, object, there.as_ref()) {
             continue;
         }
         let write = one(&cluster.namespace, object, there.as_ref(), context);

@@ -167,8 +167,8 @@ async fn write_and_act(
 ) -> Result<Vec<Written>, ReconcileError> {
     // First, and whatever becomes of the writes: a listener that is to be exposed no more waits for nothing.
     done.setback = surplus::remove(Kind::Service, resource, observed, objects, context).await.or(done.setback.take());
-    let is_policy_held = widening::held(&plan.listeners, objects, observed).is_some();
-    let written = match apply::write(cluster, objects, is_policy_held, observed, context, &mut done.setback).await {
+    let awaited = widening::awaited(&plan.listeners, objects, observed);
+    let written = match apply::write(cluster, objects, &awaited, observed, context, &mut done.setback).await {
         Ok(written) => written,
         Err(error) => {
             act::look_after(resource, cluster, observed, plan, context, done).await;
@@ -177,7 +177,8 @@ async fn write_and_act(
     };
     if written.is_empty() {
         // Without a policy everybody comes in by a Service that was to let fewer in.
-        let policy_stays = cluster.network_policy.is_none() && widening::lagging(objects, observed).next().is_some();
+        let policy_stays = cluster.network_policy.is_none()
+            && widening::lagging(widening::Opening::ToEverybody, objects, observed).next().is_some();
         if !policy_stays {
             let refused = surplus::remove(Kind::NetworkPolicy, resource, observed, objects, context).await;
             done.setback = refused.or(done.setback.take());

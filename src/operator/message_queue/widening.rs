@@ -4,48 +4,100 @@
 //! The other way round, a Service lets nobody new in until the policy is written. Where each is to let in others than before,
 //! one must be first: a Service that the policy waits for needs only the policy as it is held, which can always be written.
 
+use std::collections::BTreeSet;
+
 use ferrymq_api::ListenerPort;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
-use kube::api::DynamicObject;
+use kube::{ResourceExt, api::DynamicObject};
 use serde_json::Value;
 
 use crate::{
     message_queue::{access::is_within, dereference::Observed},
-    objects::{Kind, Object},
+    names::FIELD_MANAGER,
+    objects::{Kind, Object, entries, is_there},
 };
+
+/// Whom the policy is to let in.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Opening {
+    /// That shuts nobody out, so it can wait for any change of a Service: an annotation may make a load balancer internal.
+    ToEverybody,
+    /// A list that waits may be one that shuts somebody out, too: it waits only for the type, the ranges and the class.
+    ToPeers,
+}
 
 /// The listeners as the policy has them meanwhile; none where it need not wait. Who takes only peers away never waits.
 pub(super) fn held(listeners: &[ListenerPort], planned: &[Object], observed: &Observed) -> Option<Vec<ListenerPort>> {
-    // Where there is no policy, everybody may come already.
-    let (_, policy) = observed.objects.iter().find(|((kind, _), _)| *kind == Kind::NetworkPolicy)?;
+    let policy = policy_of(observed)?;
     let (mut meanwhile, mut waits) = (Vec::new(), false);
     for listener in listeners {
-        let old = peers(policy, &listener.name);
-        let is_wider = old.as_ref().is_none_or(|old| !is_within(&listener.from, old));
-        if is_wider && lagging(planned, observed).any(|service| leads_to(service, &listener.name)) {
+        if awaited_by(listener, planned, observed).is_empty() {
+            meanwhile.push(listener.clone());
+        } else {
             waits = true;
             // One that the policy has no rule for gets none yet.
-            if let Some(old) = old {
+            if let Some(old) = peers(policy, &listener.name) {
                 let mut held = listener.clone();
                 held.from = old;
                 meanwhile.push(held);
             }
-        } else {
-            meanwhile.push(listener.clone());
         }
     }
     waits.then_some(meanwhile)
 }
 
-/// The Services that lead in from outside, and are yet to let fewer in or to be taken away. One that is to change in anything
-/// else holds nothing up: a list of peers that waits may be one that shuts somebody out, too.
-pub(super) fn lagging<'a>(planned: &'a [Object], observed: &'a Observed) -> impl Iterator<Item = &'a DynamicObject> {
+/// The names of the Services that the policy is held for.
+pub(super) fn awaited(listeners: &[ListenerPort], planned: &[Object], observed: &Observed) -> BTreeSet<String> {
+    listeners.iter().flat_map(|listener| awaited_by(listener, planned, observed)).collect()
+}
+
+/// The names of the Services that a listener's rule waits for.
+fn awaited_by(listener: &ListenerPort, planned: &[Object], observed: &Observed) -> Vec<String> {
+    // Where there is no policy, everybody may come already.
+    let Some(policy) = policy_of(observed) else { return Vec::new() };
+    if peers(policy, &listener.name).is_some_and(|old| is_within(&listener.from, &old)) {
+        return Vec::new();
+    }
+    let opening = if listener.from.is_empty() { Opening::ToEverybody } else { Opening::ToPeers };
+    let services = lagging(opening, planned, observed).filter(|service| leads_to(service, &listener.name));
+    services.map(ResourceExt::name_any).collect()
+}
+
+fn policy_of(observed: &Observed) -> Option<&DynamicObject> {
+    observed.objects.iter().find(|((kind, _), _)| *kind == Kind::NetworkPolicy).map(|(_, policy)| policy)
+}
+
+/// The Services that lead in from outside, and are yet to be taken away or to change in what an opening waits for.
+pub(super) fn lagging<'a>(
+    opening: Opening,
+    planned: &'a [Object],
+    observed: &'a Observed,
+) -> impl Iterator<Item = &'a DynamicObject> {
     let changed = planned.iter().filter(|object| object.kind == Kind::Service).filter_map(move |object| {
         let there = observed.objects.get(&(Kind::Service, object.name.clone()))?;
-        lets_more_in(&there.data, &object.value).then_some(there)
+        let lags = serde_json::to_value(there).ok().is_none_or(|there| is_behind(opening, &there, &object.value));
+        lags.then_some(there)
     });
     let going = observed.surplus.iter().filter_map(move |surplus| surplus.going(Kind::Service, planned));
-    changed.chain(going.filter(|service| leads_in(&service.data)))
+    changed.chain(going).filter(|service| leads_in(&service.data))
+}
+
+/// Whether a Service is yet to change in what an opening waits for.
+fn is_behind(opening: Opening, there: &Value, planned: &Value) -> bool {
+    match opening {
+        Opening::ToEverybody => !is_there(planned, there),
+        Opening::ToPeers => lets_more_in(there, planned) || has_other_class(there, planned),
+    }
+}
+
+/// Whether a Service is yet to get another class of load balancer, or to lose its own. One that a webhook gave it, as some do
+/// where none is named, stays.
+fn has_other_class(there: &Value, planned: &Value) -> bool {
+    let class = &planned["spec"]["loadBalancerClass"];
+    let wrote_class = |entry: &Value| {
+        entry["manager"] == FIELD_MANAGER && entry.pointer("/fieldsV1/f:spec/f:loadBalancerClass").is_some()
+    };
+    there["spec"]["loadBalancerClass"] != *class && (!class.is_null() || entries(there).any(wrote_class))
 }
 
 /// Whether a Service may let somebody in from outside whom another one does not. That can be so of each of the two.
@@ -77,4 +129,22 @@ fn peers(policy: &DynamicObject, listener: &str) -> Option<Vec<NetworkPolicyPeer
 fn leads_to(service: &DynamicObject, listener: &str) -> bool {
     let mut ports = service.data.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
     ports.any(|port| port.get("targetPort").and_then(Value::as_str) == Some(listener))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn peers_wait_for_a_class_that_is_dropped_and_not_for_one_that_somebody_else_gave() {
+        let planned = json!({"spec": {"type": "LoadBalancer"}});
+        for (manager, waits) in [(FIELD_MANAGER, true), ("somebody", false)] {
+            let entry = json!({"manager": manager, "fieldsV1": {"f:spec": {"f:loadBalancerClass": {}}}});
+            let there = json!({"metadata": {"managedFields": [entry]},
+                "spec": {"type": "LoadBalancer", "loadBalancerClass": "example.com/public"}});
+            assert_eq!(is_behind(Opening::ToPeers, &there, &planned), waits, "{manager}");
+        }
+    }
 }
