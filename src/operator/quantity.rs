@@ -1,9 +1,11 @@
 //! Quantities of Kubernetes, by what they are worth. The API server writes them in its own way: `0.5` as `500m`, `1000m` as `1`,
 //! and `1024Mi` as `1Gi`.
 
-/// Whether two texts are the same quantity. What is none is only the same as the same text.
+/// Whether two texts are the same quantity, to a thousandth: Kubernetes rounds requests and limits up to that. What is none is
+/// only the same as the same text.
 pub(crate) fn are_same(one: &str, other: &str) -> bool {
-    one == other || billionths(one).is_some_and(|worth| billionths(other) == Some(worth))
+    let thousandths = |text: &str| billionths(text).map(|worth| worth.div_ceil(1_000_000));
+    one == other || thousandths(one).is_some_and(|worth| thousandths(other) == Some(worth))
 }
 
 /// How many bytes a quantity is that was read from Kubernetes, where `1.2Gi` is `1288490188800m`. A fraction of a byte is rounded
@@ -68,6 +70,14 @@ mod tests {
             ("0.0000000001", "1n"),
         ] {
             assert!(are_same(asked, written), "{asked} and {written}");
+        }
+    }
+
+    #[test]
+    fn what_the_api_server_rounds_up_to_thousandths_is_the_same() {
+        for (asked, written, less) in [("1.0001Gi", "1073849198183m", "1073849198182m"), ("0.1001", "101m", "100m")] {
+            assert!(are_same(asked, written), "{asked} and {written}");
+            assert!(!are_same(asked, less), "{asked} and {less}");
         }
     }
 
