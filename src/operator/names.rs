@@ -35,6 +35,9 @@ pub(crate) const SCHEDULED_LABEL: &str = "ferrymq.io/scheduled";
 /// On a `Backup`: it is to be restored to see whether it can be. Another value asks for that again.
 pub(crate) const VERIFY_ANNOTATION: &str = "ferrymq.io/verify";
 
+/// The container that restores a backup to see whether it can be.
+pub(crate) const VERIFY_CONTAINER: &str = "verify";
+
 /// On a claim: the uid of the `MessageQueue` that it goes with, if that says `Delete` when it is deleted.
 pub(crate) const GOES_WITH_ANNOTATION: &str = "ferrymq.io/goes-with";
 

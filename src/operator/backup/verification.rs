@@ -146,12 +146,12 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
 fn judge(pod: &Pod) -> Stage {
     let name = pod.name_any();
     let status = pod.status.clone().unwrap_or_default();
-    match status.phase.as_deref() {
-        Some("Succeeded") => Stage::Verified(took(pod)),
-        Some("Failed") if status.reason.as_deref() == Some("DeadlineExceeded") => {
+    match outcome(pod) {
+        Some(true) => Stage::Verified(took(pod)),
+        Some(false) if status.reason.as_deref() == Some("DeadlineExceeded") => {
             Stage::Refused(format!("pod {name} was not done in time; look at `kubectl describe pod {name}`"))
         }
-        Some("Failed") => {
+        Some(false) => {
             let ended = terminated(pod);
             let said = ended.and_then(|ended| ended.message.as_deref()).map(last_line);
             let said = said.or(status.message.as_deref()).or(status.reason.as_deref()).unwrap_or("it said nothing");
@@ -160,7 +160,7 @@ fn judge(pod: &Pod) -> Stage {
                 _ => Stage::Waits(format!("pod {name} could not look, and is made again: {said}")),
             }
         }
-        _ => {
+        None => {
             let waits =
                 status.conditions.iter().flatten().find(|it| it.type_ == "PodScheduled" && it.status == "False");
             let waits = waits.and_then(|it| it.message.clone());
@@ -173,12 +173,26 @@ fn judge(pod: &Pod) -> Stage {
     }
 }
 
+/// Whether it ended well; none where it did not end yet. The container says so before the pod: the sidecar of a mesh keeps that
+/// running until its deadline, or fails by itself.
+fn outcome(pod: &Pod) -> Option<bool> {
+    match (terminated(pod), pod.status.as_ref()?.phase.as_deref()) {
+        (Some(ended), _) => Some(ended.exit_code == 0),
+        (None, Some("Succeeded")) => Some(true),
+        (None, Some("Failed")) => Some(false),
+        (None, _) => None,
+    }
+}
+
 fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {
-    pod.status.as_ref()?.container_statuses.iter().flatten().find_map(|it| it.state.as_ref()?.terminated.as_ref())
+    let mut containers = pod.status.as_ref()?.container_statuses.iter().flatten();
+    containers.find(|it| it.name == names::VERIFY_CONTAINER)?.state.as_ref()?.terminated.as_ref()
 }
 
 fn finished(pod: &Pod) -> Option<Duration> {
-    pod.status.as_ref().filter(|status| status.phase.as_deref() == Some("Failed"))?;
+    if outcome(pod) != Some(false) {
+        return None;
+    }
     let at =
         terminated(pod).and_then(|ended| ended.finished_at.as_ref()).or(pod.metadata.creation_timestamp.as_ref())?;
     Some(since(at.0, Timestamp::now()))
@@ -283,5 +297,26 @@ mod tests {
         let pending = pod(json!({"phase": "Pending", "conditions": waits}));
         assert!(matches!(judge(&pending), Stage::Waits(why) if why.contains("0/3 nodes")));
         assert_eq!(finished(&pending), None);
+    }
+
+    #[test]
+    fn a_sidecar_says_nothing_of_the_backup() {
+        let runs = json!({"running": {}});
+        let ended = |code: i32| json!({"terminated": {"exitCode": code, "message": "damaged", "finishedAt": "2026-11-28T02:00:00Z"}});
+        let meshed = |phase: &str, sidecar: &serde_json::Value, verify: &serde_json::Value| {
+            let containers = [("istio-proxy", sidecar), ("verify", verify)].map(|(name, state)| {
+                json!({"name": name, "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": state})
+            });
+            pod(json!({"phase": phase, "containerStatuses": containers}))
+        };
+        assert_eq!(judge(&meshed("Running", &runs, &ended(0))), Stage::Verified(String::new()));
+        assert_eq!(judge(&meshed("Failed", &ended(1), &ended(0))), Stage::Verified(String::new()));
+        assert_eq!(judge(&meshed("Running", &runs, &ended(1))), Stage::Refused("damaged".to_owned()));
+        let could_not_look = meshed("Running", &runs, &ended(2));
+        assert!(matches!(judge(&could_not_look), Stage::Waits(_)));
+        assert!(finished(&could_not_look).is_some(), "it is made again");
+        let restores = meshed("Running", &ended(1), &runs);
+        assert!(matches!(judge(&restores), Stage::Waits(_)));
+        assert_eq!(finished(&restores), None);
     }
 }

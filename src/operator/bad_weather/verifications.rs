@@ -13,11 +13,16 @@ use crate::names::VERIFY_ANNOTATION;
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_answers_only_the_request_that_it_was_made_for() {
-    for (request, verdict) in [("once", "True"), ("twice", "Unknown")] {
+    let done = json!({"phase": "Succeeded"});
+    // The sidecar of a mesh keeps it running.
+    let meshed = json!({"phase": "Running", "containerStatuses": [{"name": "verify", "image": "", "imageID": "",
+        "ready": false, "restartCount": 0, "state": {"terminated": {"exitCode": 0}}}]});
+    for (request, status, verdict) in [("once", &done, "True"), ("once", &meshed, "True"), ("twice", &done, "Unknown")]
+    {
         let server = ApiServer::new(Weather::Fine);
         let owner = json!({"apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "name": "nightly", "uid": "b",
             "controller": true});
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Succeeded"},
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "status": status,
             "metadata": {"name": "nightly-verify", "namespace": "shop", "uid": "p", "ownerReferences": [owner],
                 "annotations": {VERIFY_ANNOTATION: "once"}}});
         server.keep("/api/v1/namespaces/shop/pods/nightly-verify", pod);

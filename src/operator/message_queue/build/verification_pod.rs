@@ -43,7 +43,7 @@ pub(crate) fn verification_pod(
     mounts.push(mount(SCRATCH_VOLUME, SCRATCH, false));
     let ours = &cluster.pods.template;
     let container = Container {
-        name: "verify".to_owned(),
+        name: names::VERIFY_CONTAINER.to_owned(),
         image: Some(image.to_owned()),
         image_pull_policy: pull_policy.map(str::to_owned),
         command: Some(vec!["/ferrymq".to_owned()]),
