@@ -4,7 +4,11 @@
 //! What has just come is read from memory, where readers that keep up share it; the rest is read from the journal by the
 //! thread that reads old entries, so that what is written never waits for it.
 
-use std::{collections::HashMap, io, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io,
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::LogPosition;
@@ -13,7 +17,7 @@ use ferrymq_replication::{DiskReader, Group};
 use ferrymq_wire::{Malformed, Reader as Fields, Write};
 use tokio::{
     sync::watch,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{Replica, ShardState, bodies::Bodies};
@@ -69,6 +73,8 @@ impl LogBatch {
 pub(super) struct Logs {
     /// Logs that are read.
     tails: HashMap<QueueId, Tail>,
+    /// Those of them that the shard has not made yet. No effect tells that such a one is deleted.
+    unmade: BTreeSet<QueueId>,
     /// The entries that came last to such logs.
     recent: Bodies,
 }
@@ -83,11 +89,17 @@ struct Tail {
 }
 
 impl Logs {
-    /// Changes whenever this log does.
-    fn changes(&mut self, queue: QueueId) -> watch::Receiver<()> {
+    /// Changes whenever this log does, and is closed when it is forgotten. `None` where it is gone.
+    fn changes(&mut self, queue: QueueId, machine: &ShardMachine) -> Option<watch::Receiver<()>> {
+        if machine.is_gone(queue) {
+            return None;
+        }
+        if machine.queue(queue).is_none() {
+            self.unmade.insert(queue);
+        }
         let tail = self.tails.entry(queue).or_default();
         tail.unheeded = 0;
-        tail.changes.subscribe()
+        Some(tail.changes.subscribe())
     }
 
     /// An entry was applied.
@@ -97,7 +109,10 @@ impl Logs {
         }
         self.recent.forget(&effects.freed);
         for effect in &effects.happened {
-            let (Effect::Enqueued { queue, .. } | Effect::Deleted { queue }) = *effect else { continue };
+            if let Effect::Deleted { queue } = effect {
+                self.tails.remove(queue);
+            }
+            let Effect::Enqueued { queue, .. } = *effect else { continue };
             let Some(tail) = self.tails.get_mut(&queue) else { continue };
             if tail.changes.receiver_count() == 0 {
                 tail.unheeded += 1;
@@ -111,17 +126,21 @@ impl Logs {
                 self.recent.insert(entry, command.clone());
             }
         }
+        self.unmade.retain(|queue| {
+            if machine.is_gone(*queue) {
+                self.tails.remove(queue);
+                return false;
+            }
+            machine.queue(*queue).is_none()
+        });
         if self.tails.is_empty() {
             self.recent = Bodies::default();
         }
     }
 
-    /// The state is another one.
+    /// The state is another one, in which any log may be gone. Whoever waits gets nothing, and asks again.
     pub(super) fn restored(&mut self) {
-        self.recent = Bodies::default();
-        self.tails.values().for_each(|tail| {
-            tail.changes.send_replace(());
-        });
+        *self = Self::default();
     }
 }
 
@@ -144,6 +163,11 @@ impl ShardState {
         self.machine().pages().is_none_or(|pages| !pages.is_broken()).then_some(found)
     }
 
+    fn changes_of_log(&mut self, queue: QueueId) -> Option<watch::Receiver<()>> {
+        let (machine, logs) = self.machine_and_logs();
+        logs.changes(queue, machine)
+    }
+
     /// What is to be read, where there is anything, and what of it is in memory.
     fn look(&mut self, read: &LogRead) -> (Vec<(u64, Place)>, LogBatch) {
         let (machine, logs) = self.machine_and_logs();
@@ -161,7 +185,12 @@ impl Replica {
     /// Reads messages of a log that this replica has applied.
     pub(crate) async fn read_log(&self, reader: &DiskReader, read: &LogRead) -> LogBatch {
         let until = Instant::now() + read.wait;
-        let mut changes = self.group.machine().logs.changes(read.queue);
+        let changes = self.group.machine().changes_of_log(read.queue);
+        let Some(mut changes) = changes else {
+            // Not at once: a reader asks again without a pause for as long as its catalogue has the log.
+            sleep_until(until).await;
+            return LogBatch::default();
+        };
         loop {
             changes.borrow_and_update();
             let (places, in_memory) = self.group.machine().look(read);
@@ -223,9 +252,43 @@ fn take_from(
 #[cfg(test)]
 mod tests {
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
-    use ferrymq_queue::CommandWriter;
+    use ferrymq_queue::{CommandWriter, Moment, Request, encode_request};
 
     use super::*;
+
+    const LOG: QueueId = QueueId::MIN;
+
+    fn apply(logs: &mut Logs, machine: &mut ShardMachine, entry: u64, write: impl FnOnce(&mut CommandWriter)) {
+        let (mut writer, mut out) = (CommandWriter::default(), BytesMut::new());
+        write(&mut writer);
+        encode_request(&Request { node: 1, session: 1, sequence: entry, commands: writer.take() }, &mut out);
+        let (command, mut effects) = (out.freeze(), Effects::default());
+        machine.apply(Moment { entry, term: 1, time: 1 }, command.clone(), &mut effects);
+        logs.follow(entry, &command, &effects, machine);
+    }
+
+    #[test]
+    fn a_log_that_is_deleted_is_forgotten_whether_it_was_made_or_not() {
+        for is_made in [true, false] {
+            let (mut logs, mut machine) = (Logs::default(), ShardMachine::new(None));
+            let changes = logs.changes(LOG, &machine).unwrap();
+            let made = if is_made { LOG } else { QueueId::new(2).unwrap() };
+            apply(&mut logs, &mut machine, 1, |commands| commands.create(made));
+            assert!(changes.has_changed().is_ok(), "it is still waited for");
+            apply(&mut logs, &mut machine, 2, |commands| commands.delete(LOG));
+            assert!(changes.has_changed().is_err(), "nobody waits for it any more");
+            assert!(logs.changes(LOG, &machine).is_none());
+            assert!(logs.tails.is_empty() && logs.unmade.is_empty());
+        }
+    }
+
+    #[test]
+    fn no_log_is_remembered_of_a_state_that_was_replaced() {
+        let mut logs = Logs::default();
+        let changes = logs.changes(LOG, &ShardMachine::new(None)).unwrap();
+        logs.restored();
+        assert!(changes.has_changed().is_err() && logs.tails.is_empty());
+    }
 
     #[test]
     fn a_reader_misses_nothing_of_an_entry_that_cannot_be_read() {

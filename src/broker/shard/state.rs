@@ -99,7 +99,7 @@ pub(crate) struct ShardState {
     shard: u32,
     machine: ShardMachine,
     lead: Option<Lead>,
-    pub(super) logs: Logs,
+    logs: Logs,
     outlet: Arc<dyn Outlet>,
 }
 
