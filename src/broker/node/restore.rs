@@ -71,8 +71,11 @@ impl Inner {
         let Some(this) = self.itself.upgrade() else { return };
         let (shard, replica) = (replica.group.id(), replica.clone());
         self.spawn(async move {
-            let (mut had_problem, mut done) = (false, false);
+            // With members it was done before this node was started again: what the catalogue has of it is what it lacks.
+            let mut done = !replica.group.view().voters.is_empty();
             let mut progress = Progress::default();
+            // Else the catalogue may have a problem from before that start, which this node's copy need not show yet.
+            progress.ended(replica.group.refilled_to(), true);
             loop {
                 // Not again once all is taken and told: a shard that has got its members meanwhile would seem to lack nothing.
                 let restored = if done {
@@ -94,14 +97,14 @@ impl Inner {
                     }
                     let problem = restored.map_or_else(|error| error.to_string(), |left_out| left_out.join("; "));
                     progress.ended(replica.group.refilled_to(), !problem.is_empty());
-                    if had_problem || !problem.is_empty() {
+                    if !problem.is_empty() {
                         tracing::warn!(shard, problem, done, "not all of the shard is restored");
-                        had_problem = true;
-                        if let Err(error) = this.change(Command::RestoreProblem { shard, problem }).await {
-                            tracing::debug!(shard, %error, "what is the matter with restoring the shard was not told");
-                            // Once the shard is led, nobody looks again what it lacks.
-                            done = false;
-                        }
+                    }
+                    // Also where there is none: one that stayed in the catalogue would be listed as missing.
+                    if let Err(error) = this.change(Command::RestoreProblem { shard, problem }).await {
+                        tracing::debug!(shard, %error, "what is the matter with restoring the shard was not told");
+                        // Once the shard is led, nobody looks again what it lacks.
+                        done = false;
                     }
                 }
                 // It may have been done before this node was started again.

@@ -406,7 +406,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        catalogue::{ShardSource, Upto},
+        catalogue::{Restoration, ShardSource, Upto},
         data,
         link::Notice,
         node::Settings,
@@ -469,6 +469,40 @@ mod tests {
         let _others = take_tasks();
         node.restore_shard(&node.replica(1).unwrap(), source, false);
         let mut restoring = take_tasks();
+        let ended = tokio::time::timeout(Duration::from_secs(30), restoring.join_next()).await;
+        assert!(matches!(ended, Ok(Some(Ok(())))), "{ended:?}");
+    }
+
+    /// As after a start, where the archive is out of reach: that would be told in the place of what the shard lacks.
+    #[tokio::test]
+    async fn the_restore_of_a_shard_that_has_its_members_ends_without_an_archive_and_tells_nothing() {
+        let node = node().await;
+        let membership = Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() };
+        node.set_membership(membership).await.unwrap();
+        let alone = BTreeSet::from([1]);
+        let (first_voters, placed_on) = (alone.clone(), alone.clone());
+        let record = ShardRecord { mirrors: 1, first_voters, begun: false, placed_on, preferred: 1 };
+        let group = catalogue_of(&node).await;
+        group.machine().catalogue.records.shards.insert(1, record);
+        let mut changes = node.leaders.changes();
+        node.open_replica(1, Some(alone)).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
+        let source = ShardSource { group: 1, base: None, upto: Upto::Latest, digest: None };
+        group.machine().catalogue.restoration = Some(Restoration {
+            cluster: "shop/orders/old".into(),
+            what: "the latest".into(),
+            allow_partial: true,
+            shards: 1,
+            left: BTreeMap::from([(1, source.clone())]),
+            missing: Vec::new(),
+            problems: BTreeMap::from([(1, "some of it is left out".into())]),
+        });
+
+        let take_tasks = || std::mem::take(&mut *node.tasks.lock().unwrap());
+        let _others = take_tasks();
+        node.restore_shard(&node.replica(1).unwrap(), source, true);
+        let mut restoring = take_tasks();
+        // Nobody leads the catalogue: whoever had something to tell it would not end.
         let ended = tokio::time::timeout(Duration::from_secs(30), restoring.join_next()).await;
         assert!(matches!(ended, Ok(Some(Ok(())))), "{ended:?}");
     }

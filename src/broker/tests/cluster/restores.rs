@@ -146,6 +146,33 @@ async fn a_base_goes_on_with_the_part_that_could_not_be_read() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_problem_that_is_over_after_a_restart_is_not_listed_as_missing() {
+    in_time(async {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path());
+        let (cluster, client) = with_thirty(&archive).await;
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+        let cut = archive.backup("nightly").await.unwrap().shards.into_iter().find(|cut| cut.group == 1).unwrap();
+        let part = archive.name_of_base_part(1, &cut.base, 0);
+        let aside = directory.path().join("aside");
+        std::fs::rename(directory.path().join(&part), &aside).unwrap();
+
+        let mut cluster = restoring(1, &archive, RestoreTarget::Backup("nightly".into()), false).await;
+        let is_told = || cluster.node(0).restoration().is_some_and(|view| view.problems.join("; ").contains(&part));
+        until("the part is named", is_told).await;
+        cluster.stop(0).await;
+        std::fs::rename(&aside, directory.path().join(&part)).unwrap();
+        cluster.start(0).await;
+        until("all are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 0)).await;
+        let missing = cluster.node(0).restoration().unwrap().missing;
+        assert!(missing.is_empty(), "{missing:?}");
+    })
+    .await;
+}
+
 /// Until a shard has all of its mirrors there is one copy of it: where that is lost, the archive has it still.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_others_have_what_it_has() {
