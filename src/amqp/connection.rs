@@ -53,7 +53,9 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
         }
     });
     let opened = {
-        let handshake = timeout(settings.handshake_timeout, handshake::run(&broker, &mut wire, peer, &settings));
+        // In a box, so that its memory is given back.
+        let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings));
+        let handshake = timeout(settings.handshake_timeout, handshake);
         tokio::select! {
             done = handshake => done.unwrap_or(Err(Stop::Silent)),
             () = &mut shutdown => Err(Stop::Unwelcome),

@@ -222,14 +222,23 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
     }
 
     /// Carries out a request of a channel, and then does what is to be done with its answer: now, or when it comes.
-    pub(crate) async fn ask<R: Send + 'a>(
+    pub(crate) fn ask<R: Send + 'a>(
         &mut self,
         number: u16,
         request: impl Future<Output = R> + Send + 'a,
         then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
+    ) -> impl Future<Output = Result<(), Stop>> {
+        // Before a future has it: each connection, however idle, would have room for the largest request.
+        self.ask_boxed(number, Box::pin(request), then)
+    }
+
+    async fn ask_boxed<R: Send + 'a>(
+        &mut self,
+        number: u16,
+        mut request: Pin<Box<impl Future<Output = R> + Send + 'a>>,
+        then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
     ) -> Result<(), Stop> {
         self.settle_now();
-        let mut request = Box::pin(request);
         if let Poll::Ready(answer) = poll_fn(|cx| Poll::Ready(request.as_mut().poll(cx))).await {
             return then(self, answer);
         }
