@@ -240,13 +240,15 @@ impl Archive {
         self.put_json(self.name_of_base(base.group, &base.id), base).await
     }
 
-    /// The names of the bases of a shard, in the order of their indexes.
+    /// The names of the bases of a shard, in the order of their indexes. What has a name that no base has is left out.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
     pub async fn bases(&self, group: u32) -> Result<Vec<String>, ArchiveError> {
-        self.names_in(&format!("{}/bases", self.folder_of(group))).await
+        let mut ids = self.names_in(&format!("{}/bases", self.folder_of(group))).await?;
+        ids.retain(|id| Base::is_id(id));
+        Ok(ids)
     }
 
     /// A base.
@@ -276,7 +278,7 @@ impl Archive {
         let mut abandoned = Vec::new();
         for begun in self.destination.folders(&folder).await? {
             let id = begun.strip_prefix(&folder).and_then(|rest| rest.strip_prefix('/'));
-            let Some(id) = id.filter(|id| !bases.iter().any(|base| base == id)) else { continue };
+            let Some(id) = id.filter(|id| Base::is_id(id) && !bases.iter().any(|base| base == id)) else { continue };
             if self.destination.last_written(&begun).await?.is_some_and(|last| last < since) {
                 abandoned.push(id.to_owned());
             }
@@ -323,10 +325,14 @@ impl Archive {
     ///
     /// [`ArchiveError`].
     pub async fn withdraw_base(&self, group: u32, id: &str) -> Result<(), ArchiveError> {
-        Ok(self.destination.delete(&self.name_of_base(group, id)).await?)
+        let name = self.name_of_base(group, id);
+        if !Base::is_id(id) {
+            return Err(ObjectError { name, problem: Problem::Foreign }.into());
+        }
+        Ok(self.destination.delete(&name).await?)
     }
 
-    /// Removes a base: first what says that it is one, and then its parts.
+    /// Removes a base: first what says that it is one, and then its parts. What somebody else has put among them stays.
     ///
     /// # Errors
     ///
@@ -335,7 +341,11 @@ impl Archive {
         self.withdraw_base(group, id).await?;
         let folder = format!("{}/base/{id}", self.folder_of(group));
         for part in self.names_in(&folder).await? {
-            self.destination.delete(&format!("{folder}/{part}")).await?;
+            let name = format!("{folder}/{part}");
+            let is_part = part.parse::<u32>().is_ok_and(|number| name == self.name_of_base_part(group, id, number));
+            if is_part || name == self.name_of_going(group, id) {
+                self.destination.delete(&name).await?;
+            }
         }
         Ok(())
     }
@@ -587,6 +597,33 @@ mod tests {
             archive.log_from(3, 0).await.unwrap_err().to_string(),
             "object d1c5/shards/0000000003/log/notes.txt: it is no object of an archive of FerryMQ"
         );
+    }
+
+    #[tokio::test]
+    async fn only_what_the_archive_names_is_removed_as_a_base() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path(), None);
+        let (shard, id) = (directory.path().join(archive.folder_of(3)), Base::id(5, 1));
+        let others = [
+            "bases/0".to_owned(),
+            "base/0/000000".to_owned(),
+            format!("base/{id}/node.json"),
+            format!("base/{id}/below/000000"),
+        ];
+        for other in &others {
+            let file = shard.join(other);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "mine").unwrap();
+        }
+        assert!(archive.bases(3).await.unwrap().is_empty());
+        assert_eq!(archive.abandoned_bases(3, u64::MAX).await.unwrap(), std::slice::from_ref(&id));
+        archive.put_base_state(3, &id, 0, Bytes::new()).await.unwrap();
+        archive.note_going(3, &id).await.unwrap();
+        archive.remove_base(3, "0").await.unwrap_err();
+        archive.remove_base(3, &id).await.unwrap();
+        assert!(others.iter().all(|other| shard.join(other).exists()));
+        assert!(!directory.path().join(archive.name_of_base_part(3, &id, 0)).exists());
+        assert!(!archive.is_going(3, &id).await.unwrap());
     }
 
     #[test]

@@ -57,6 +57,14 @@ impl Base {
         format!("{index:020}-{random:08x}")
     }
 
+    /// Whether [`Base::id`] makes this name.
+    pub(crate) fn is_id(id: &str) -> bool {
+        let made = id
+            .split_once('-')
+            .and_then(|(index, random)| Some(Self::id(index.parse().ok()?, u32::from_str_radix(random, 16).ok()?)));
+        made.is_some_and(|made| made == id)
+    }
+
     /// The index in an id of [`Base::id`], which sorts as it does.
     #[must_use]
     pub fn index_in(id: &str) -> &str {

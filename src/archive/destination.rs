@@ -3,7 +3,7 @@
 use std::{error::Error, io, iter::successors, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream::once};
 use object_store::{
     Certificate, ClientOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
     RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
@@ -11,7 +11,12 @@ use object_store::{
 };
 use tokio::time::timeout;
 
-use crate::{Place, sealed::MOST_BYTES, turns::Turns};
+use crate::{
+    Place,
+    directory::Directory,
+    sealed::MOST_BYTES,
+    turns::{Objects, Turns},
+};
 
 /// How long a connection to a store may take.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -30,6 +35,8 @@ pub struct Destination {
     place: Arc<Place>,
     store: Arc<dyn ObjectStore>,
     turns: Turns,
+    /// None at a store, which has no links.
+    directory: Option<Directory>,
     /// It is out of reach.
     #[cfg(feature = "simulation")]
     away: Arc<std::sync::atomic::AtomicBool>,
@@ -82,16 +89,22 @@ impl Destination {
     ///
     /// What says where it is makes no sense, or the directory is not there.
     pub fn open(place: Place) -> Result<Self, DestinationError> {
-        let store = store_of(&place).map_err(|error| DestinationError {
+        let invalid = |error: object_store::Error| DestinationError {
             action: "open the archive".to_owned(),
             place: place.to_string(),
             reason: sentence_of(&error),
             trouble: Trouble::Invalid,
-        })?;
+        };
+        let store = store_of(&place).map_err(invalid)?;
+        let directory = match &place {
+            Place::Directory { path } => Some(Directory::at(path).map_err(invalid)?),
+            Place::S3 { .. } | Place::Gcs { .. } | Place::Azure { .. } => None,
+        };
         Ok(Self {
             turns: Turns::at(&place),
             place: Arc::new(place),
             store,
+            directory,
             #[cfg(feature = "simulation")]
             away: Arc::default(),
         })
@@ -103,7 +116,10 @@ impl Destination {
     pub fn in_memory() -> (Self, Arc<std::sync::atomic::AtomicBool>) {
         let (place, away) = (Place::Directory { path: "memory".into() }, Arc::default());
         let store = Arc::new(object_store::memory::InMemory::new());
-        (Self { place: Arc::new(place), store, turns: Turns::default(), away: Arc::clone(&away) }, away)
+        (
+            Self { place: Arc::new(place), store, turns: Turns::default(), directory: None, away: Arc::clone(&away) },
+            away,
+        )
     }
 
     /// Where it is.
@@ -117,7 +133,8 @@ impl Destination {
         let action = format!("write {name}");
         let path = self.path(&action, name)?;
         let (store, options) = (self.store.clone(), PutOptions::from(PutMode::Create));
-        let write = self.turns.call(async move { store.put_opts(&path, PutPayload::from(object), options).await });
+        let write = self
+            .checked_call(path.clone(), async move { store.put_opts(&path, PutPayload::from(object), options).await });
         match self.within(&action, write).await? {
             Ok(_) => Ok(Put::Written),
             Err(object_store::Error::AlreadyExists { .. }) => Ok(Put::Exists),
@@ -130,7 +147,7 @@ impl Destination {
         let action = format!("read {name}");
         let path = self.path(&action, name)?;
         let store = self.store.clone();
-        let read = self.turns.call(async move {
+        let read = self.checked_call(path.clone(), async move {
             let found = store.get(&path).await?;
             let size = found.meta.size;
             Ok::<_, object_store::Error>(if size > MOST_OBJECT_BYTES { Err(size) } else { Ok(found.bytes().await?) })
@@ -149,8 +166,13 @@ impl Destination {
     pub(crate) async fn delete(&self, name: &str) -> Result<(), DestinationError> {
         let action = format!("delete {name}");
         let path = self.path(&action, name)?;
-        let store = self.store.clone();
-        let delete = self.turns.call(async move { store.delete(&path).await });
+        let (store, directory) = (self.store.clone(), self.directory.clone());
+        let delete = self.turns.call(async move {
+            match directory {
+                Some(directory) => directory.delete(path).await,
+                None => store.delete(&path).await,
+            }
+        });
         match self.within(&action, delete).await? {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.error(action, &error)),
@@ -165,7 +187,7 @@ impl Destination {
     ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
         let action = format!("list {folder}");
         let (folder, after) = (self.path(&action, folder)?, self.path(&action, after)?);
-        Ok(self.names(action, self.turns.list(self.store.list_with_offset(Some(&folder), &after))))
+        Ok(self.names(action, self.checked_list(&folder, self.store.list_with_offset(Some(&folder), &after))))
     }
 
     /// The names of the objects in a folder, in no order.
@@ -175,7 +197,7 @@ impl Destination {
     ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
         let action = format!("list {folder}");
         let folder = self.path(&action, folder)?;
-        Ok(self.names(action, self.turns.list(self.store.list(Some(&folder)))))
+        Ok(self.names(action, self.checked_list(&folder, self.store.list(Some(&folder)))))
     }
 
     fn names<'a>(
@@ -198,7 +220,7 @@ impl Destination {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
         let store = self.store.clone();
-        let list = self.turns.call(async move { store.list_with_delimiter(Some(&path)).await });
+        let list = self.checked_call(path.clone(), async move { store.list_with_delimiter(Some(&path)).await });
         let found = self.within(&action, list).await?;
         let found = found.map_err(|error| self.error(action, &error))?;
         Ok(found.common_prefixes.into_iter().map(String::from).collect())
@@ -209,13 +231,33 @@ impl Destination {
     pub(crate) async fn last_written(&self, folder: &str) -> Result<Option<u64>, DestinationError> {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
-        let mut objects = self.turns.list(self.store.list(Some(&path)));
+        let mut objects = self.checked_list(&path, self.store.list(Some(&path)));
         let mut last = None;
         while let Some(object) = objects.next().await {
             let object = object.map_err(|error| self.error(action.clone(), &error))?;
             last = last.max(Some(u64::try_from(object.last_modified.timestamp_millis()).unwrap_or(0)));
         }
         Ok(last)
+    }
+
+    /// Makes a call in its turn, unless the way to this name leads through a link.
+    fn checked_call<T: Send + 'static>(
+        &self,
+        name: Path,
+        call: impl Future<Output = object_store::Result<T>> + Send + 'static,
+    ) -> BoxFuture<'static, object_store::Result<T>> {
+        let Some(directory) = self.directory.clone() else { return self.turns.call(call) };
+        self.turns.call(async move {
+            directory.check(name).await?;
+            call.await
+        })
+    }
+
+    /// Lists in turns, unless there is a link on the way to this folder, or in it.
+    fn checked_list(&self, folder: &Path, objects: Objects) -> Objects {
+        let Some(directory) = self.directory.clone() else { return self.turns.list(objects) };
+        let check = directory.check_all_in(folder.clone());
+        self.turns.list(once(async move { check.await.map(|()| objects) }).try_flatten().boxed())
     }
 
     async fn within<T>(&self, action: &str, call: impl Future<Output = T>) -> Result<T, DestinationError> {
@@ -357,7 +399,10 @@ mod tests {
             for _ in 0..2 * THREADS {
                 // Anew, as after each failure.
                 let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
-                assert!(destination.get("hangs").now_or_never().is_none());
+                // Past the check, which would refuse it.
+                let store = destination.store.clone();
+                let read = async move { store.get(&Path::from("hangs")).await.map(drop) };
+                assert!(destination.turns.call(read).now_or_never().is_none());
                 yield_now().await;
             }
             timeout(Duration::from_secs(5), spawn_blocking(|| ())).await.is_ok()

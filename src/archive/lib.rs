@@ -17,6 +17,7 @@
 //! | `sealer.rs` | the one thread that makes such objects, and reads them |
 //! | `key.rs` | [`Key`]: what objects are encrypted with |
 //! | `destination.rs` | [`Destination`]: writes once, reads, lists; what went wrong, in words |
+//! | `directory.rs` | no link below the root of a directory is followed |
 //! | `turns.rs` | calls to a directory take turns: one that hangs has few threads |
 //! | `place.rs` | [`Place`]: which store or directory |
 //! | `fuzz.rs` | any bytes as objects of an archive, for `cargo xtask fuzz` |
@@ -30,6 +31,7 @@ mod backup;
 mod base;
 mod destination;
 mod digest;
+mod directory;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod key;

@@ -23,7 +23,7 @@ use crate::Place;
 const AT_A_TIME: usize = 16;
 
 /// Objects, as they are listed.
-type Objects = BoxStream<'static, Result<ObjectMeta>>;
+pub(crate) type Objects = BoxStream<'static, Result<ObjectMeta>>;
 
 /// The turns at a directory; none at a store, whose calls end when they are given up. Its clones are the same turns.
 #[derive(Debug, Clone, Default)]
