@@ -164,6 +164,10 @@ pub struct TopicView {
     pub drift: String,
     /// Every shard of its queues has a leader and all of its mirrors.
     pub replicated: bool,
+    /// The fewest mirrors that one of its queues or partitions has, where those are fewer than it asks for, or than the
+    /// cluster's default where it names none. An earlier build does not say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fewer_mirrors: Option<u8>,
     /// Its queues as they are.
     pub queues: Vec<QueueView>,
     /// Its partitions as they are.

@@ -236,6 +236,7 @@ fn view(declaration: TopicDeclaration) -> TopicView {
         in_sync: true,
         drift: String::new(),
         replicated: true,
+        fewer_mirrors: None,
         queues: Vec::new(),
         partitions: Vec::new(),
     }

@@ -76,6 +76,7 @@ pub(crate) fn topic_view(topic: &CheckedTopic) -> TopicView {
         in_sync: true,
         drift: String::new(),
         replicated: true,
+        fewer_mirrors: None,
         queues: queues.collect(),
         partitions: Vec::new(),
     }

@@ -309,6 +309,7 @@ fn view_of(view: broker::TopicView) -> TopicView {
         in_sync: view.drift.is_empty(),
         drift: view.drift,
         replicated: view.replicated,
+        fewer_mirrors: view.fewer_mirrors,
         queues: view.queues.into_iter().map(queue_of).collect(),
         partitions: view.partitions.into_iter().map(queue_of).collect(),
     }

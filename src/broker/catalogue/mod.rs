@@ -10,6 +10,7 @@
 //! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
 //! | `unused.rs` | shards without queues that go, so that a node can be emptied |
 //! | `topics.rs` | the effect of declaring and removing a topic |
+//! | `mirrors.rs` | whether a topic gets, and has, the mirrors that it asks for |
 //! | `users.rs` | users that are declared, and what they may do |
 //! | `logs.rs` | queues that are logs, and the partitions of topics |
 //! | `restoration.rs` | a cluster that begins with what another one had |
@@ -22,6 +23,7 @@ mod command;
 mod logs;
 mod lost;
 mod machine;
+mod mirrors;
 mod parts;
 mod placement;
 #[cfg(test)]

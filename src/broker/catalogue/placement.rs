@@ -22,17 +22,22 @@ impl Catalogue {
     pub(super) fn shard_for(&mut self, mirrors: u8) -> Option<u32> {
         let wanted = usize::from(mirrors.max(1));
         self.keep_nodes_for(wanted);
-        let homes = self.homes().count();
-        // Shards have more mirrors than there are nodes only where most of those were lost. A queue waits with them for others
-        // to come in: with fewer mirrors, it would have fewer for good.
-        let pools = self.records.shards.values().map(|shard| usize::from(shard.mirrors));
-        let waiting = pools.filter(|pool| wanted > homes && *pool > homes).min_by_key(|pool| pool.abs_diff(wanted));
-        let mirrors = waiting.unwrap_or(wanted.min(homes));
+        let mirrors = self.pool_for(wanted);
         if !self.records.shards.values().any(|shard| usize::from(shard.mirrors) == mirrors) {
             self.make_pool(mirrors);
         }
         let pool = self.records.shards.iter().filter(|(_, shard)| usize::from(shard.mirrors) == mirrors);
         pool.map(|(id, _)| *id).min_by_key(|id| (self.queues_in_shard.get(id).map_or(0, BTreeSet::len), *id))
+    }
+
+    /// How many mirrors a new queue gets that asks for so many.
+    pub(super) fn pool_for(&self, wanted: usize) -> usize {
+        let homes = self.homes().count();
+        // Shards have more mirrors than there are nodes only where most of those were lost. A queue waits with them for others
+        // to come in: with fewer mirrors, it would have fewer for good.
+        let pools = self.records.shards.values().map(|shard| usize::from(shard.mirrors));
+        let waiting = pools.filter(|pool| wanted > homes && *pool > homes).min_by_key(|pool| pool.abs_diff(wanted));
+        waiting.unwrap_or(wanted.min(homes))
     }
 
     /// Makes a pool of shards, spread evenly over the nodes, each over as many zones as there are.

@@ -92,6 +92,8 @@ pub struct TopicView {
     pub drift: String,
     /// Every shard of its queues has a leader, and all of its mirrors.
     pub replicated: bool,
+    /// The fewest mirrors that one of its queues or partitions has, where those are fewer than it asks for.
+    pub fewer_mirrors: Option<u8>,
     /// Its queues.
     pub queues: Vec<QueueView>,
     /// Its partitions.
@@ -191,6 +193,9 @@ impl Inner {
             }
             if let Some(why) = self.catalogue(|catalogue| catalogue.adopts_other_retention(&spec, log?))? {
                 return Err(TopicRefusal::Incompatible(why));
+            }
+            if let Some(why) = self.catalogue(|catalogue| catalogue.lacks_nodes_for(&spec, log))? {
+                return Err(TopicRefusal::Unavailable(why));
             }
             self.delete_left_out(&spec, log).await?.map_err(|why| topic_refusal(why, &topic))?;
             self.declare_spec(spec.clone(), log).await?.map_err(|why| topic_refusal(why, &topic))?;
@@ -324,6 +329,7 @@ impl Inner {
             let replicated = found.places().all(|place| shards.get(&place.shard).is_some_and(ShardView::is_healthy));
             TopicView {
                 replicated,
+                fewer_mirrors: found.fewer_mirrors,
                 topic: topic_of(found.spec, found.log),
                 drift: found.drift,
                 queues: found.queues.into_iter().map(view).collect(),
@@ -447,6 +453,7 @@ struct Found {
     spec: TopicSpec,
     log: Option<TopicLogSpec>,
     drift: String,
+    fewer_mirrors: Option<u8>,
     queues: Vec<Place>,
     partitions: Vec<Place>,
 }
@@ -464,9 +471,10 @@ impl Found {
             let record = catalogue.queue(&spec.virtual_host, &name)?;
             Some(Place { id: record.id, shard: record.shard, name })
         };
-        let queues = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
-        let partitions = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
-        Self { log: catalogue.topic_log(&spec), drift: catalogue.drift(&spec), queues, partitions, spec }
+        let queues: Vec<Place> = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
+        let partitions: Vec<Place> = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
+        let fewer_mirrors = catalogue.fewer_mirrors(&spec, queues.iter().chain(&partitions).map(|place| place.shard));
+        Self { log: catalogue.topic_log(&spec), drift: catalogue.drift(&spec), fewer_mirrors, queues, partitions, spec }
     }
 
     fn places(&self) -> impl Iterator<Item = &Place> {

@@ -99,7 +99,7 @@ pub(super) fn topics(topics: &[TopicView]) -> String {
                 queue.to_owned(),
                 messages,
                 consumers,
-                yes_or_no(topic.replicated),
+                yes_or_no(topic.replicated && topic.fewer_mirrors.is_none()),
                 in_sync.clone(),
             ]);
         };

@@ -217,8 +217,11 @@ impl Reconciler {
         };
         // First those that go: one that comes may have their name.
         self.remove(client).await?;
+        let brokers = u8::try_from(self.clients.len()).unwrap_or(u8::MAX);
         for topic in &self.wanted {
-            let declaration = topics::declaration(topic);
+            let mut declaration = topics::declaration(topic);
+            // The file may name more brokers than the cluster was formed with, and is told so. None will come in.
+            declaration.mirrors = declaration.mirrors.map(|mirrors| mirrors.min(brokers));
             let resource = topic.full_name();
             let view = views.iter().find(|view| view.declaration == declaration);
             if let Some(view) = view.filter(|view| view.in_sync) {

@@ -62,7 +62,7 @@ pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, n
     };
     let said = |view: &TopicView| {
         let leaders = queues(view).map(|queue| (queue.name.clone(), queue.leader)).collect::<Vec<_>>();
-        (view.declaration.clone(), view.in_sync, view.drift.clone(), view.replicated, leaders)
+        (view.declaration.clone(), view.in_sync, view.drift.clone(), view.replicated, view.fewer_mirrors, leaders)
     };
     let counted = |status: &TopicStatus| (status.messages, status.consumers);
     said(before) != said(now)
@@ -105,7 +105,7 @@ pub(crate) fn of(resource: &Topic, topic: Option<&CheckedTopic>, plan: &Plan) ->
     };
     TopicStatus {
         observed_generation: generation,
-        mirrors: topic.and_then(|topic| topic.mirrors).map(i32::from).or(default_mirrors),
+        mirrors: view.fewer_mirrors.or(topic.and_then(|topic| topic.mirrors)).map(i32::from).or(default_mirrors),
         messages: Some(messages(view)),
         consumers: Some(consumers(view)),
         queues: view.queues.iter().map(told).collect(),
@@ -184,6 +184,12 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
     };
     let replicated = if queues(view).next().is_none() {
         (ConditionType::Replicated, Some(true), Reason::NothingToMirror, "there are no queues".to_owned())
+    } else if let Some(mirrors) = view.fewer_mirrors.filter(|_| view.replicated) {
+        let message = format!(
+            "a queue has fewer mirrors than are asked for, only {mirrors}; unless brokers that were lost are yet to be replaced, \
+             it gets more only when it is emptied and deleted, and so made again"
+        );
+        (ConditionType::Replicated, Some(false), Reason::UnderReplicated, message)
     } else if view.replicated {
         let message = "every queue has a leader and all of its mirrors".to_owned();
         (ConditionType::Replicated, Some(true), Reason::AllMirrored, message)
@@ -241,6 +247,15 @@ mod tests {
         let status = status(&plan);
         assert_eq!(says(&status, ConditionType::Ready), ("True".to_owned(), "Declared".to_owned()));
         assert_eq!((status.mirrors, status.messages, status.queues.len()), (Some(3), Some(7), 1));
+    }
+
+    #[test]
+    fn a_topic_with_fewer_mirrors_than_it_asks_for_says_how_many_it_has() {
+        let view = TopicView { fewer_mirrors: Some(1), ..topic_view(&topic(SPEC)) };
+        let status = status(&Plan::Settled { view: Arc::new(view), default_mirrors: Some(3) });
+        assert_eq!(status.mirrors, Some(1));
+        assert_eq!(says(&status, ConditionType::Replicated), ("False".to_owned(), "UnderReplicated".to_owned()));
+        assert_eq!(says(&status, ConditionType::Ready).0, "True");
     }
 
     #[test]

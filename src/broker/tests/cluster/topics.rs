@@ -22,6 +22,21 @@ fn topic(name: &str, queues: &[&str]) -> Topic {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_is_not_made_with_fewer_mirrors_than_it_asks_for() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let three = Topic { mirrors: Some(3), ..topic("life", &["paid"]) };
+        let refused = node.declare_topic(three.clone()).await;
+        assert!(matches!(&refused, Err(TopicRefusal::Unavailable(why)) if why.contains("3 mirrors")), "{refused:?}");
+        // A queue that is there is adopted as it is.
+        cluster.client(0).await.declare("paid").await;
+        assert_eq!(node.declare_topic(three).await.unwrap().fewer_mirrors, Some(1));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_topics_comes_in_parts() {
     in_time(async {
         let cluster = Cluster::of(1).await;
