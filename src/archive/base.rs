@@ -57,12 +57,14 @@ impl Base {
         format!("{index:020}-{random:08x}")
     }
 
-    /// Whether [`Base::id`] makes this name.
+    /// Whether a base can have this name: one that [`Base::id`] makes, or that of a base which it replaces at the same index
+    /// with one more random number behind it, so that it sorts later.
     pub(crate) fn is_id(id: &str) -> bool {
-        let made = id
-            .split_once('-')
-            .and_then(|(index, random)| Some(Self::id(index.parse().ok()?, u32::from_str_radix(random, 16).ok()?)));
-        made.is_some_and(|made| made == id)
+        let Some((index, randoms)) = id.split_once('-') else { return false };
+        let Ok(number) = index.parse::<u64>() else { return false };
+        randoms.split('-').all(|random| {
+            u32::from_str_radix(random, 16).is_ok_and(|parsed| Self::id(number, parsed) == format!("{index}-{random}"))
+        })
     }
 
     /// The index in an id of [`Base::id`], which sorts as it does.
@@ -111,6 +113,20 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_base_that_replaces_another_has_the_name_of_a_base() {
+        let first = Base::id(5, u32::MAX);
+        for behind in ["", "-0000000a", "-0000000a-ffffffff"] {
+            assert!(Base::is_id(&format!("{first}{behind}")), "{behind}");
+        }
+        for behind in ["-", "-a", "-0000000A", "-+000000a", "--0000000a", "-0000000a/..", ".old"] {
+            assert!(!Base::is_id(&format!("{first}{behind}")), "{behind}");
+        }
+        for other in ["", "5-0000000a", Base::index_in(&first)] {
+            assert!(!Base::is_id(other), "{other}");
+        }
+    }
 
     proptest! {
         #[test]
