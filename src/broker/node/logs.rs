@@ -5,8 +5,9 @@ use std::time::Duration;
 use ferrymq_core::{LogPosition, Refusal};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
+use tokio::time::timeout;
 
-use super::{Inner, QueuePlace};
+use super::{Inner, QueuePlace, requests::ATTEMPT};
 use crate::{
     catalogue::Retention,
     link::{Call, Reply, encode},
@@ -29,8 +30,28 @@ impl Inner {
         }
     }
 
-    pub(super) fn find_in_log_here(&self, shard: u32, queue: u64, position: LogPosition) -> Option<u64> {
-        self.replica(shard)?.group.machine().find_in_log(QueueId::new(queue)?, position)
+    /// The same, where this node leads the shard. `None` is to be asked again, of whoever leads then.
+    pub(super) async fn find_in_log_here(&self, shard: u32, queue: u64, position: LogPosition) -> Option<u64> {
+        let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        let find = || replica.group.machine().find_in_log(queue, position);
+        let found = find()?;
+        let depends_on_end = match position {
+            LogPosition::First => false,
+            // Numbers count from 1, offsets from 0: this one is beyond the end.
+            LogPosition::Offset(offset) => found <= offset,
+            LogPosition::Last | LogPosition::Next | LogPosition::Time(_) => true,
+        };
+        if !depends_on_end {
+            return Some(found);
+        }
+        // Who is cut off takes itself for the leader until it hears of another one, and the log may have grown there.
+        let catch_up = async {
+            let index = replica.group.committed_now().await.ok()?;
+            replica.group.wait_until_applied(index).await.ok()
+        };
+        timeout(ATTEMPT, catch_up).await.ok().flatten()?;
+        // One that was deleted meanwhile looks like one that is empty.
+        find().filter(|_| !self.is_gone(shard, queue))
     }
 
     /// Messages of a log of a shard from this one on, from this node's replica, or from another's where it has none. `None`

@@ -192,7 +192,7 @@ impl Inner {
                 None => Reply::NotLeader,
             },
             Call::FindInLog { shard, queue, position } => {
-                self.find_in_log_here(shard, queue, position).map_or(Reply::NotLeader, Reply::Found)
+                self.find_in_log_here(shard, queue, position).await.map_or(Reply::NotLeader, Reply::Found)
             }
             Call::ReadLog { .. } => return Err("a log is read from another node".into()),
             Call::Leave { shard } => self.has_left(from, shard).map_or(Reply::NotLeader, Reply::Left),

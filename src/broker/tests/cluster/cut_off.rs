@@ -3,7 +3,7 @@
 use std::{io, pin::Pin};
 
 use ferrymq_broker::{Network, Stream};
-use ferrymq_core::BindingDeclaration;
+use ferrymq_core::{BindingDeclaration, LogDeclaration};
 use ferrymq_testkit::SimulatedDisk;
 use tokio::{
     io::{copy_bidirectional, duplex, split},
@@ -187,6 +187,52 @@ async fn an_exclusive_queue_is_locked_also_at_a_broker_that_knows_only_an_earlie
         cut.send_replace(None);
         let both = both.await;
         assert!(matches!(both, (Err(Refusal::Locked { .. }), Err(Refusal::Locked { .. }))), "{both:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_cut_off_has_no_reader_begin_at_an_earlier_end_of_a_log() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let cut = cluster.with_links().await;
+        cluster.all_healthy().await;
+        let leader = (0..3).max_by_key(|ordinal| cluster.node(*ordinal).statistics().shards.led).unwrap();
+        let mut publisher = cluster.client((leader + 1) % 3).await;
+        let (early, mut reader) = (cluster.client(leader).await, cluster.client(leader).await);
+        // One in each shard.
+        let names: Vec<String> = (0..12).map(|number| format!("l{number}")).collect();
+        for name in &names {
+            let log = QueueDeclaration { log: Some(LogDeclaration::default()), ..queue(name) };
+            early.session.declare_queue(log).await.unwrap();
+            publisher.publish(name, "before").await;
+        }
+        publisher.all_confirmed().await;
+        cut.send_replace(Some(cluster.ports[leader]));
+        for name in &names {
+            publisher.publish(name, "meanwhile").await;
+        }
+        publisher.all_confirmed().await;
+        // These need no majority, in the shards that it has led.
+        for position in [LogPosition::First, LogPosition::Offset(0), LogPosition::Offset(1)] {
+            let each = names.iter().map(|name| Box::pin(early.session.subscribe(reading(name, 10, Some(position)))));
+            assert!(futures::future::select_ok(each).await.is_ok(), "{position:?}");
+        }
+        let mut each = Vec::new();
+        for name in &names {
+            for position in [LogPosition::Offset(2), LogPosition::Next] {
+                each.push(Box::pin(reader.session.subscribe(reading(name, 10, Some(position)))));
+            }
+        }
+        let mut subscribed = Box::pin(futures::future::try_join_all(each));
+        assert!(futures::poll!(&mut subscribed).is_pending());
+        cut.send_replace(None);
+        let readers = subscribed.await.unwrap().len();
+        for name in &names {
+            publisher.publish(name, "after").await;
+        }
+        publisher.all_confirmed().await;
+        assert_eq!(bodies(&reader.receive(readers).await), vec!["after"; readers]);
     })
     .await;
 }
