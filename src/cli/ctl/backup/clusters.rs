@@ -53,7 +53,8 @@ pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, Backu
                 };
                 found.push(ArchivedCluster { archive, record });
             } else if deeper > 0 {
-                folders.extend(within);
+                // The root of a volume has folders of its own, such as `lost+found`, which only root may read.
+                folders.extend(within.into_iter().filter(|it| !folder.is_empty() || may_be_namespace(it)));
             }
         }
     }
@@ -119,6 +120,11 @@ async fn folders_in(archive: &Archive, folder: &str) -> Result<Vec<String>, Dest
     }
 }
 
+/// It has only the characters that the name of a namespace can have.
+fn may_be_namespace(folder: &str) -> bool {
+    folder.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+}
+
 /// Something is wrong with this object, and others may be read.
 fn is_of_object(error: &ArchiveError) -> bool {
     error.is_lost() || matches!(error, ArchiveError::Object(_))
@@ -157,6 +163,18 @@ mod tests {
         }
         let (found, note) = one(&archive.of("shop/orders/a")).await.unwrap();
         assert_eq!((found.archive.cluster(), note), ("shop/orders/a", None));
+    }
+
+    #[tokio::test]
+    async fn a_top_folder_that_cannot_be_a_namespace_is_not_read() {
+        let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let archive = archived(directory.path(), &[("shop-2/orders/a", 1)]).await;
+        // A link is refused whoever runs this; permissions do not hold for root.
+        let link = |name: &str| std::os::unix::fs::symlink(outside.path(), directory.path().join(name)).unwrap();
+        link("lost+found");
+        assert_eq!(one(&archive).await.unwrap().0.archive.cluster(), "shop-2/orders/a");
+        link("bills");
+        assert!(all(&archive).await.is_err(), "it may have clusters");
     }
 
     #[tokio::test]
