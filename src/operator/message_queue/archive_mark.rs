@@ -27,6 +27,12 @@ pub(crate) fn of_pod(resource: &MessageQueue, pod: &Pod) -> Option<String> {
     mark(resource, &configuration.archive?.destination, claim.map(|claim| claim.claim_name.as_str()))
 }
 
+/// Whether a pod says that its broker has no archive, or another one than the spec asks for. Those of an earlier operator say
+/// nothing.
+pub(crate) fn differs(resource: &MessageQueue, cluster: &Cluster, pod: &Pod) -> bool {
+    pod.annotations().contains_key(CONFIG_ANNOTATION) && of_pod(resource, pod) != of_spec(resource, cluster)
+}
+
 fn mark(resource: &MessageQueue, destination: &ArchiveDestination, claim: Option<&str>) -> Option<String> {
     let formation = resource.status.as_ref()?.formation.as_ref()?;
     let place = match destination {

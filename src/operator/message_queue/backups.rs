@@ -3,6 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use ferrymq_admin_api::Phase;
 use ferrymq_api::{
     Backup, BackupDeletionPolicy, BackupPlan, BackupSpec, BackupSummary, Cluster, ConditionType, MessageQueue, Reason,
 };
@@ -232,8 +233,12 @@ fn healthy(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Verdic
 fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
     let kind = ConditionType::ContinuousArchiving;
     let says = |status, reason, message: String| Verdict { kind, status, reason, message };
-    let views: Vec<_> = (0..cluster.replicas)
-        .filter_map(|ordinal| Some((names::pod(&cluster.name, ordinal), observed.node(ordinal)?.archive.as_ref()?)))
+    let views: Vec<_> = observed
+        .brokers
+        .keys()
+        // One that is beyond `replicas` leads shards until it is emptied.
+        .filter(|ordinal| **ordinal < cluster.replicas || observed.serves(**ordinal))
+        .filter_map(|ordinal| Some((names::pod(&cluster.name, *ordinal), observed.node(*ordinal)?.archive.as_ref()?)))
         .collect();
     let failing = views.iter().find_map(|(name, view)| Some((name, view.problem.as_ref()?)));
     if let Some((name, problem)) = failing {
@@ -257,16 +262,45 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
         let message = format!("what {name} confirmed waits for more than {} s to be archived", BEHIND.as_secs());
         return says(Some(false), Reason::ArchiveBehind, message);
     }
+    if let Some(message) = awaits_restart(cluster, observed) {
+        return says(None, Reason::Unknown, message);
+    }
     if views.is_empty() || views.iter().any(|(_, view)| !view.reached) {
         return says(None, Reason::Unknown, "not every broker has reached the archive yet".to_owned());
     }
     says(Some(true), Reason::Archived, "what the brokers confirm is archived within seconds".to_owned())
 }
 
+/// Says which broker does not archive where the spec asks for it, if there is one: each archives only the shards that it leads.
+fn awaits_restart(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    observed.pods.iter().find_map(|(ordinal, pod)| {
+        let node = observed.node(*ordinal);
+        let does = if node.is_some_and(|node| node.phase == Phase::Serving && node.archive.is_none()) {
+            "has no archive"
+        } else if observed.resource.as_ref().is_some_and(|resource| archive_mark::differs(resource, cluster, pod)) {
+            "does not archive at spec.backup.destination"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{} {does} until it is restarted, so the new archive lacks what the shards that it leads confirm; see status.plan for the \
+             restarts that are to come",
+            names::pod(&cluster.name, *ordinal)
+        ))
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::ArchiveView;
+    use k8s_openapi::api::core::v1::Pod;
+
     use super::*;
-    use crate::fixture::cluster;
+    use crate::{
+        fixture::cluster,
+        message_queue::{build, certificates},
+        objects::Kind,
+    };
 
     fn plan(more: &str) -> BackupPlan {
         let spec = format!("{{storage: {{size: 1Gi}}, backup: {{destination: {{volumeClaim: {{name: a}}}}{more}}}}}");
@@ -406,6 +440,62 @@ mod tests {
         assert_eq!(judge(&second, &observed, now)[0].reason, Reason::BackupCompleted);
     }
 
+    const ARCHIVED: &str = "{storage: {size: 1Gi}, backup: {destination: {s3: {bucket: shop}}}}";
+
+    /// Three brokers that were started with [`ARCHIVED`], and have reached that archive.
+    fn all_archiving() -> Observed {
+        let mut resource = crate::fixture::resource(ARCHIVED);
+        let formation = serde_json::json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
+        resource.status = serde_json::from_value(serde_json::json!({"formation": formation})).unwrap();
+        let mut observed = Observed { resource: Some(resource), ..crate::fixture::rolling(["new"; 3]) };
+        let (cluster, nothing) = (cluster(ARCHIVED), Observed::default());
+        let plan = crate::fixture::plan(&cluster);
+        let made = certificates::make(&cluster, &nothing, &plan.certificates, std::time::SystemTime::now()).unwrap();
+        let objects = build::objects(&cluster, &plan, &nothing, &made).unwrap();
+        let set = objects.iter().find(|object| object.kind == Kind::StatefulSet).unwrap();
+        let template: Pod = serde_json::from_value(set.value["spec"]["template"].clone()).unwrap();
+        for pod in observed.pods.values_mut() {
+            pod.metadata.annotations.clone_from(&template.metadata.annotations);
+            pod.spec.clone_from(&template.spec);
+        }
+        for node in observed.brokers.values_mut().flatten() {
+            node.archive = Some(ArchiveView { reached: true, ..ArchiveView::default() });
+        }
+        observed
+    }
+
+    fn set_archive(observed: &mut Observed, ordinal: u32, archive: Option<ArchiveView>) {
+        observed.brokers.get_mut(&ordinal).unwrap().as_mut().unwrap().archive = archive;
+    }
+
+    #[test]
+    fn a_cluster_is_not_archived_while_a_broker_serves_without_an_archive() {
+        let mut observed = all_archiving();
+        assert_eq!(archiving(&cluster(ARCHIVED), &observed).status, Some(true));
+        set_archive(&mut observed, 2, None);
+        for spec in [ARCHIVED.to_owned(), ARCHIVED.replace("{storage", "{replicas: 1, storage")] {
+            let verdict = archiving(&cluster(&spec), &observed);
+            assert_eq!((verdict.status, verdict.reason), (None, Reason::Unknown));
+            assert!(verdict.message.starts_with("orders-2 has no archive"), "{}", verdict.message);
+        }
+        set_archive(&mut observed, 0, Some(ArchiveView { problem: Some("full".to_owned()), ..ArchiveView::default() }));
+        assert_eq!(archiving(&cluster(ARCHIVED), &observed).status, Some(false));
+    }
+
+    #[test]
+    fn a_new_destination_is_not_archived_while_brokers_have_the_old_one() {
+        let moved = cluster(&ARCHIVED.replace("bucket: shop", "bucket: other"));
+        let mut observed = all_archiving();
+        let verdict = archiving(&moved, &observed);
+        assert_eq!((verdict.status, verdict.reason), (None, Reason::Unknown));
+        assert!(verdict.message.starts_with("orders-0 does not archive at"), "{}", verdict.message);
+        // Pods that an earlier operator made do not say where they archive.
+        for pod in observed.pods.values_mut() {
+            pod.metadata.annotations = None;
+        }
+        assert_eq!(archiving(&cluster(ARCHIVED), &observed).status, Some(true));
+    }
+
     #[test]
     fn a_backup_ends_a_gap_of_the_second_in_which_it_began() {
         let began = "2026-11-26T02:00:00Z";
@@ -416,8 +506,7 @@ mod tests {
         for (later, reason) in [(300, Reason::Archived), (1000, Reason::ArchiveGap)] {
             let last_gap_at = Some(at(began).as_millisecond().unsigned_abs() + later);
             for node in observed.brokers.values_mut().flatten() {
-                node.archive =
-                    Some(ferrymq_admin_api::ArchiveView { reached: true, last_gap_at, ..Default::default() });
+                node.archive = Some(ArchiveView { reached: true, last_gap_at, ..Default::default() });
             }
             assert_eq!(archiving(&cluster("{storage: {size: 1Gi}}"), &observed).reason, reason);
         }
