@@ -7,6 +7,7 @@ mod links;
 mod orphans;
 mod plan;
 mod status;
+mod withheld;
 
 pub(crate) use links::UserLinks;
 pub(crate) use orphans::{NextLooks, remove_orphans};

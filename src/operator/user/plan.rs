@@ -13,6 +13,7 @@ use crate::{
     user::{
         binding,
         dereference::{Observed, Password, made_password, version},
+        withheld,
     },
 };
 
@@ -117,7 +118,7 @@ pub(crate) fn next(user: &CheckedUser, observed: &Observed) -> Plan {
 
 /// What the broker is told although something is wrong with a Secret, or that obstacle where there is nothing to tell: an old
 /// password, and what is taken away, must not count until somebody has helped.
-pub(crate) fn despite(user: &CheckedUser, observed: &Observed, obstacle: Plan) -> Plan {
+pub(crate) fn despite(user: &CheckedUser, observed: &Observed, mut obstacle: Plan) -> Plan {
     let may_change = matches!(observed.cluster, ClusterState::Formed(formed) if !formed.paused);
     if !may_change || observed.link.is_none() {
         return obstacle;
@@ -132,7 +133,7 @@ pub(crate) fn despite(user: &CheckedUser, observed: &Observed, obstacle: Plan) -
             Some(tell(user, observed, &password))
         }
         Some(Ok(password)) if own.is_some() => Some(tell(user, observed, password)),
-        _ => only_permissions(user, observed),
+        _ => only_permissions(user, observed, &mut obstacle),
     };
     match told {
         Some(Plan::Declare(mut declare)) => {
@@ -177,11 +178,23 @@ fn has_it(user: &CheckedUser, observed: &Observed) -> bool {
 }
 
 /// Other permissions for a user that the broker has, with the password that it has: what is taken away must not wait for a Secret.
-fn only_permissions(user: &CheckedUser, observed: &Observed) -> Option<Plan> {
+/// What is only added does wait, as that password may be one that has leaked; the obstacle says so then.
+fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan) -> Option<Plan> {
     let declared = in_force(user, observed)?;
     // Of the version that it keeps a broker does not look at the text. Should it keep another by now, nobody knows this one.
     let kept = Password { text: random(MADE), version: declared.password_version.clone() };
-    let declaration = declaration(user, &kept);
+    let mut declaration = declaration(user, &kept);
+    let permitted = withheld::without_additions(&declaration.permissions, &declared.permissions);
+    if permitted != declaration.permissions
+        && let Plan::PasswordMissing(why)
+        | Plan::NameTaken(why)
+        | Plan::ClusterNotReady(why)
+        | Plan::BindingRefused(Trouble { message: why, .. }) = obstacle
+    {
+        why.push_str("; ");
+        why.push_str(withheld::SENTENCE);
+    }
+    declaration.permissions = permitted;
     let is_due = declaration.permissions != declared.permissions;
     is_due.then(|| {
         Plan::Declare(Box::new(Declare { declaration, why: Why::Permissions, stale_owner: None, then: Plan::Settled }))
@@ -565,5 +578,29 @@ mod tests {
         assert_eq!(declaration.password_version, password().version, "the broker keeps the password that it has");
         narrower.uid = "another".to_owned();
         assert!(next(&narrower, &observed) == missing, "nothing is taken over with the password of the one before");
+    }
+
+    #[tokio::test]
+    async fn what_is_added_to_the_permissions_waits_for_the_password_that_the_spec_names() {
+        let before = "{cluster: orders, permissions: [{write: '^orders', read: '^orders'}]}";
+        let changed = user(
+            "{cluster: orders, passwordSecret: {name: next}, permissions: [{configure: '^orders', write: '.*', read: \
+             '^orders-eu'}, {virtualHost: other, read: '^orders'}]}",
+        );
+        let mut observed = observed(before, Some(view(&user(before))));
+        observed.password = Some(Err("there is no Secret next".to_owned()));
+        let missing = Plan::PasswordMissing(format!("there is no Secret next; {}", withheld::SENTENCE));
+        let Declare { declaration: told, then, .. } = declared(next(&changed, &observed));
+        let meanwhile = user("{cluster: orders, permissions: [{write: '^orders', read: '^orders-eu'}]}");
+        assert_eq!(told.permissions, declaration(&meanwhile, &password()).permissions);
+        assert!(then == missing);
+        carry_out(next(&changed, &observed), &mut observed);
+        assert!(next(&changed, &observed) == missing, "it is told again and again");
+
+        observed.password = Some(Ok(Password { text: "other".to_owned(), version: "next/1".to_owned() }));
+        write(next(&changed, &observed), &mut observed);
+        let told = declared(next(&changed, &observed)).declaration;
+        assert_eq!(told.password, "other");
+        assert_eq!(told.permissions, declaration(&changed, &password()).permissions);
     }
 }

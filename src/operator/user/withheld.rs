@@ -1,0 +1,32 @@
+//! What a user does not get while the brokers keep a password that may be one to be replaced. Pure.
+//!
+//! Whoever knows that password is to gain nothing, and what is taken away must not wait. Expressions cannot be compared, so only
+//! what surely takes nothing away is withheld: any other change of an expression counts at once.
+
+use ferrymq_admin_api::Permission;
+
+/// What the status says while something is withheld.
+pub(super) const SENTENCE: &str = "so long the brokers keep the password of before, and the user gets no new virtual host, no \
+                                   expression where it had none, and no .*; other changes of its permissions count at once";
+
+/// The expression that allows every name.
+const EVERYTHING: &str = ".*";
+
+/// The permissions that are wanted, without what surely only adds to those that are in force.
+pub(super) fn without_additions(wanted: &[Permission], in_force: &[Permission]) -> Vec<Permission> {
+    let permitted = |new: &Permission| {
+        let old = in_force.iter().find(|old| old.virtual_host == new.virtual_host)?;
+        Some(Permission {
+            virtual_host: new.virtual_host.clone(),
+            configure: expression(&new.configure, &old.configure),
+            write: expression(&new.write, &old.write),
+            read: expression(&new.read, &old.read),
+        })
+    };
+    wanted.iter().filter_map(permitted).collect()
+}
+
+fn expression(wanted: &str, in_force: &str) -> String {
+    let only_adds = in_force.is_empty() || wanted == EVERYTHING;
+    if only_adds { in_force.to_owned() } else { wanted.to_owned() }
+}
