@@ -1872,7 +1872,7 @@ spec:
                         type: object
                       type: array
                     mirrors:
-                      description: "On how many brokers a queue is kept that says nothing of it itself; unknown where the cluster was found."
+                      description: "On how many brokers a queue is kept that says nothing of it itself; unknown until a cluster that was found tells it."
                       format: int32
                       nullable: true
                       type: integer

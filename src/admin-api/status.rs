@@ -108,6 +108,9 @@ pub struct ClusterStatus {
     /// Its level: what came with a higher one is not used yet, as not every node knows it.
     #[serde(default)]
     pub level: u32,
+    /// Mirrors of a queue that says nothing of it; none where the node is of a build that does not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_mirrors: Option<u8>,
 }
 
 /// A node, as its cluster sees it.

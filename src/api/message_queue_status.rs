@@ -92,7 +92,7 @@ pub struct FormationRecord {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<MemberRecord>,
 
-    /// On how many brokers a queue is kept that says nothing of it itself; unknown where the cluster was found.
+    /// On how many brokers a queue is kept that says nothing of it itself; unknown until a cluster that was found tells it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirrors: Option<i32>,
 

@@ -101,6 +101,7 @@ impl AdminPort for FakeNode {
             messages: 7,
             queues: 1,
             level: 1,
+            default_mirrors: None,
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrymq_api::MessageQueue;
+use ferrymq_api::{Cluster, MessageQueue};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 
@@ -33,7 +33,7 @@ pub(crate) enum ClusterState {
 pub(crate) struct Formed {
     /// How many brokers it is to have.
     pub(crate) brokers: u32,
-    /// Mirrors of a queue that says nothing of it.
+    /// Mirrors of a queue that says nothing of it, where that is known: the spec of a cluster that was found does not say it.
     pub(crate) mirrors: Option<i32>,
     /// The operator changes nothing of it.
     pub(crate) paused: bool,
@@ -128,7 +128,7 @@ pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterSt
     let state = match cluster.status.as_ref().and_then(|status| status.formation.as_ref()) {
         Some(formation) if formation.complete => ClusterState::Formed(Formed {
             brokers: u32::try_from(cluster.spec.replicas).unwrap_or_default(),
-            mirrors: formation.mirrors.or(cluster.spec.mirrors),
+            mirrors: formation.mirrors,
             paused: cluster.spec.paused,
         }),
         // Whoever forms one anew writes down its members.
@@ -136,6 +136,14 @@ pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterSt
         _ => ClusterState::Unformed,
     };
     (state, Some(cluster))
+}
+
+/// A cluster with the mirrors that its status has recorded, where it has: its spec may say others.
+pub(crate) fn with_recorded_mirrors(cluster: &Cluster, resource: Option<&MessageQueue>) -> Cluster {
+    let recorded = resource.and_then(|resource| resource.status.as_ref()?.formation.as_ref()?.mirrors);
+    let mut cluster = cluster.clone();
+    cluster.mirrors = recorded.and_then(|mirrors| u8::try_from(mirrors).ok()).unwrap_or(cluster.mirrors);
+    cluster
 }
 
 /// Whether a whole namespace goes, or is gone.

@@ -406,7 +406,7 @@ fn what_others_depend_on(cluster: &Watched<MessageQueue>) -> Option<u64> {
         cluster.meta().generation,
         cluster.meta().deletion_timestamp.is_some(),
         ready.map(|ready| &ready.status),
-        status.and_then(|status| status.formation.as_ref()).map(|formation| formation.complete),
+        status.and_then(|status| status.formation.as_ref()).map(|formation| (formation.complete, formation.mirrors)),
     )
         .hash(&mut hasher);
     Some(hasher.finish())
@@ -446,6 +446,17 @@ mod tests {
         let heard: Vec<_> = changes(futures::stream::iter(told.map(Ok))).try_collect().await.unwrap();
         let gone: Vec<bool> = heard.iter().map(|cluster| cluster.meta().deletion_timestamp.is_some()).collect();
         assert_eq!(gone, [false, true]);
+    }
+
+    #[test]
+    fn topics_hear_of_the_mirrors_that_their_cluster_turns_out_to_have() {
+        let with = |mirrors: Option<i32>| {
+            let mut cluster = resource("{storage: {size: 1Gi}}");
+            let formation = serde_json::json!({"clusterId": "c", "mirrors": mirrors, "time": "2026-11-22T12:00:00Z"});
+            cluster.status.get_or_insert_default().formation = serde_json::from_value(formation).unwrap();
+            what_others_depend_on(&Watched::Readable(Arc::new(cluster)))
+        };
+        assert_ne!(with(None), with(Some(1)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -202,6 +202,7 @@ pub(crate) fn view(shards: Vec<ShardView>) -> ClusterStatus {
         messages: 0,
         queues: 0,
         level: 1,
+        default_mirrors: None,
     }
 }
 

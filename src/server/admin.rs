@@ -100,6 +100,7 @@ impl AdminPort for Port {
             messages: view.messages,
             queues: view.queues,
             level: view.level,
+            default_mirrors: Some(view.default_mirrors),
         })
     }
 

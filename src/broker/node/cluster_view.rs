@@ -32,6 +32,8 @@ pub struct ClusterView {
     pub queues: u64,
     /// Its level: what came with a higher one is not used yet, as not every broker knows it.
     pub level: u32,
+    /// Mirrors of a queue that says nothing of it.
+    pub default_mirrors: u8,
 }
 
 /// How far a cluster is that begins with what another one had.
@@ -198,10 +200,10 @@ impl Inner {
                 catalogue
                     .is_formed()
                     .then(|| (records.cluster_id.clone(), records.nodes.clone(), records.shards.clone(), queues))
-                    .map(|found| (found, catalogue.draining.clone()))
+                    .map(|found| (found, catalogue.draining.clone(), records.default_mirrors.max(1)))
             })
             .map_err(|refusal| refusal.to_string())?;
-        let ((cluster_id, nodes, shards, queues), draining) =
+        let ((cluster_id, nodes, shards, queues), draining, default_mirrors) =
             records.ok_or("the cluster is not formed yet, or this broker's copy of its catalogue is not there yet")?;
         let reports = self.gather_reports().await;
         let by_shard = Led::by_shard(&reports);
@@ -238,6 +240,7 @@ impl Inner {
             shards,
             queues,
             level: self.level(),
+            default_mirrors,
         })
     }
 

@@ -215,6 +215,7 @@ mod tests {
             messages: 0,
             queues: 0,
             level: 1,
+            default_mirrors: None,
         }
     }
 

@@ -151,6 +151,7 @@ impl AdminPort for FakeNode {
             messages: 0,
             queues: 0,
             level: 1,
+            default_mirrors: None,
         })
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ferrymq_admin_api::{DiskUse, NodeStatus, Phase, ShardView};
 use ferrymq_api::{
-    Binding, Cluster, ConditionType, MessageQueue, MessageQueueStatus, NodeState, NodeSummary, PlanWaitsFor, Reason,
-    RestoredSummary, ShardSummary, UpdatePlan, condition,
+    Binding, Cluster, ConditionType, FormationRecord, MessageQueue, MessageQueueStatus, NodeState, NodeSummary,
+    PlanWaitsFor, Reason, RestoredSummary, ShardSummary, UpdatePlan, condition,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{Api, ResourceExt, api::PostParams};
@@ -37,7 +37,8 @@ pub(crate) fn of(
     let before = resource.status.clone().unwrap_or_default();
     let nodes = nodes(cluster, observed, plan.scale.replicas);
     let serving = (0..plan.scale.replicas).filter(|ordinal| observed.serves(*ordinal)).count();
-    let formation = done.formation.clone().or_else(|| before.formation.clone());
+    let formation =
+        done.formation.clone().or_else(|| before.formation.clone()).map(|record| with_told_mirrors(record, observed));
     let verdicts = judge(cluster, observed, plan, done, formation.as_ref());
     let versions: BTreeSet<&str> = nodes.iter().filter_map(|node| node.version.as_deref()).collect();
     let version = versions.into_iter().collect::<Vec<_>>().join(", ");
@@ -67,6 +68,14 @@ pub(crate) fn of(
             })
             .collect(),
     }
+}
+
+/// The record, with the mirrors that its cluster says it has: one that was found on its volumes keeps those that it was formed
+/// with, whatever the spec says. They never change, so what was recorded stays while no broker tells them.
+fn with_told_mirrors(record: FormationRecord, observed: &Observed) -> FormationRecord {
+    let view = observed.view.as_ref().filter(|view| view.cluster_id == record.cluster_id);
+    let mirrors = view.and_then(|view| view.default_mirrors).map(i32::from).or(record.mirrors);
+    FormationRecord { mirrors, ..record }
 }
 
 /// Which state of the credentials the brokers are known to have.
@@ -325,6 +334,24 @@ mod tests {
         assert_eq!(says(&status, ConditionType::UpdateComplete).1, "UpgradeWaits");
         assert_eq!(says(&status, ConditionType::Ready).0, "True");
         assert_eq!(says(&status, ConditionType::Reconciling).0, "False");
+    }
+
+    #[test]
+    fn a_cluster_that_was_found_has_the_mirrors_that_its_brokers_tell() {
+        let after = |id: &str, recorded: Option<i32>, told: Option<u8>| {
+            let (cluster, mut found, mut observed) = (cluster(THREE), resource(THREE), serving());
+            let record = serde_json::json!({"clusterId": id, "mirrors": recorded, "time": "2026-11-22T12:00:00Z", "complete": true});
+            found.status.get_or_insert_default().formation = serde_json::from_value(record).unwrap();
+            observed.view.as_mut().unwrap().default_mirrors = told;
+            of(&found, &cluster, &observed, &Plan { forming: Forming::Done, ..plan(&cluster) }, &Done::default())
+        };
+        let mirrors = |status: MessageQueueStatus| status.formation.unwrap().mirrors;
+        assert_eq!(says(&after("c", None, Some(1)), ConditionType::UpdateComplete).1, "MirrorsFixed");
+        assert_eq!(mirrors(after("c", None, Some(1))), Some(1));
+        assert_eq!(mirrors(after("c", Some(3), Some(1))), Some(1));
+        assert_eq!(mirrors(after("c", Some(1), None)), Some(1), "a broker of an earlier build answers");
+        assert_eq!(mirrors(after("c", None, None)), None);
+        assert_eq!(mirrors(after("another", Some(3), Some(1))), Some(3));
     }
 
     #[test]

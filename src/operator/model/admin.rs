@@ -183,6 +183,7 @@ impl World {
             messages: 0,
             queues: 4,
             level: 1,
+            default_mirrors: Some(cluster.default_mirrors),
         })
     }
 

@@ -51,6 +51,7 @@ pub(super) struct Cluster {
     pub(super) id: String,
     pub(super) members: BTreeMap<u64, Member>,
     pub(super) shards: Vec<Shard>,
+    pub(super) default_mirrors: u8,
     /// Those that were declared.
     pub(super) users: Vec<UserView>,
     next: u64,
@@ -224,6 +225,7 @@ impl Brokers {
             id: formation.cluster_id.clone(),
             members: members.collect(),
             shards: (0..5).map(shard).collect(),
+            default_mirrors: formation.default_mirrors,
             users: Vec::new(),
             next: first.len() as u64 + 1,
         };

@@ -185,6 +185,7 @@ async fn of_two_nodes_one_goes_on_alone_once_the_other_has_left() {
         cluster.all_serve().await;
         cluster.all_healthy().await;
         let view = cluster.view(0).await;
+        assert_eq!(view.default_mirrors, 1);
         let goes = view.nodes.iter().find(|node| Some(node.id) != view.catalogue_leader).unwrap().ordinal;
         let stays = 1 - goes as usize;
         cluster.node(stays).drain(goes, true).await.unwrap();

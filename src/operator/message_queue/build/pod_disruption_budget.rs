@@ -21,6 +21,7 @@ use k8s_openapi::{
 
 use super::{object_meta, selector};
 use crate::{
+    cluster_state::with_recorded_mirrors,
     message_queue::{dereference::Observed, machines, majority, restart, scale},
     names,
     objects::Kind,
@@ -44,7 +45,7 @@ fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
     if observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal)) {
         return 0;
     }
-    let most = u64::from(cluster.tolerated_failures().max(1));
+    let most = u64::from(with_recorded_mirrors(cluster, observed.resource.as_ref()).tolerated_failures().max(1));
     let Some(view) = &observed.view else {
         // Nobody says how the mirrors are: what was right when somebody did is not made more by that.
         return budget(&cluster.name, observed).map_or(most, |before| before.min(most));
@@ -97,7 +98,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::{cluster, rolling, shard, view};
+    use crate::fixture::{cluster, resource, rolling, shard, view};
 
     const THREE: &str = "{replicas: 3, storage: {size: 1Gi}}";
 
@@ -116,6 +117,16 @@ mod tests {
         assert_eq!(evictable(THREE, &nothing), Some(IntOrString::Int(1)));
         assert_eq!(evictable("{replicas: 5, mirrors: 5, storage: {size: 1Gi}}", &nothing), Some(IntOrString::Int(2)));
         assert_eq!(evictable("{replicas: 9, mirrors: 3, storage: {size: 1Gi}}", &nothing), Some(IntOrString::Int(1)));
+    }
+
+    #[test]
+    fn the_budget_goes_by_the_mirrors_that_the_cluster_has_and_not_by_its_spec() {
+        let five = "{replicas: 5, mirrors: 5, storage: {size: 1Gi}}";
+        let mut found = resource(five);
+        let formation = json!({"clusterId": "c", "mirrors": 3, "time": "2026-11-22T12:00:00Z", "complete": true});
+        found.status.get_or_insert_default().formation = serde_json::from_value(formation).unwrap();
+        let observed = Observed { resource: Some(found), ..Observed::default() };
+        assert_eq!(evictable(five, &observed), Some(IntOrString::Int(1)));
     }
 
     #[test]
