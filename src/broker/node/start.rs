@@ -1,6 +1,7 @@
 //! Starting and stopping.
 
 use std::{
+    collections::BTreeSet,
     io,
     num::NonZeroUsize,
     path::PathBuf,
@@ -29,7 +30,8 @@ use crate::{
 
 /// How long handing over may take.
 const HAND_OVER: Duration = Duration::from_secs(20);
-/// How long it is waited for after that until what clients have settled or published has taken effect.
+/// How long it is waited for after that until what clients have settled or published has taken effect, and the
+/// exclusive queues of those that have left are deleted.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);
 /// How long stopping may take beyond that.
 const STOP: Duration = Duration::from_secs(10);
@@ -469,7 +471,15 @@ impl Node {
         let inner = &self.0;
         self.hand_over().await;
         // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
-        if timeout(LAST_REQUESTS, inner.until_all_took_effect()).await.is_err() {
+        let took_effect = timeout(LAST_REQUESTS, inner.until_all_took_effect());
+        // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
+        // declared just before.
+        let deleted = timeout(LAST_REQUESTS, inner.delete_left(inner.left_queues(&BTreeSet::new())));
+        let (took_effect, deleted) = tokio::join!(took_effect, deleted);
+        if deleted.is_err() {
+            tracing::warn!("not all exclusive queues of clients that have left were deleted in time; they go later");
+        }
+        if took_effect.is_err() {
             tracing::warn!("not all that clients did took effect in time; what they acknowledged last may come again");
         }
         inner.stopping.store(true, Ordering::Relaxed);

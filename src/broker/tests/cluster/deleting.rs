@@ -1,6 +1,6 @@
 //! Queues that go: what was confirmed never goes with them unasked, and what is published meanwhile finds its way.
 
-use ferrymq_core::BindingDeclaration;
+use ferrymq_core::{BindingDeclaration, ExchangeDeclaration, ExchangeKind};
 
 use super::*;
 
@@ -266,6 +266,37 @@ async fn a_queue_is_locked_for_who_unbinds_it_from_elsewhere_or_wants_it_alone()
         owner.declare("of all").await;
         let declared = other.session.declare_queue(alone("of all")).await;
         assert!(matches!(declared, Err(Refusal::Locked { .. })), "{declared:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_stops_leaves_no_exclusive_queue_to_take_an_exchange_along_later() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (owner, other) = (cluster.client(0).await, cluster.client(1).await);
+        let source = ExchangeName::new("events").unwrap();
+        let exchange = ExchangeDeclaration {
+            name: source.clone(),
+            kind: ExchangeKind::Fanout,
+            durable: false,
+            auto_delete: true,
+            internal: false,
+        };
+        owner.session.declare_exchange(exchange).await.unwrap();
+        owner.session.declare_queue(alone("mine")).await.unwrap();
+        let routing_key = RoutingKey::new("k").unwrap();
+        owner
+            .session
+            .bind(BindingDeclaration { source: source.clone(), queue: name("mine"), routing_key })
+            .await
+            .unwrap();
+        // In the order of a server.
+        cluster.node(0).hand_over().await;
+        drop(owner);
+        cluster.stop(0).await;
+        let found = other.session.check_exchange(&source).await;
+        assert!(matches!(found, Err(Refusal::NotFound { .. })), "{found:?}");
     })
     .await;
 }
