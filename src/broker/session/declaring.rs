@@ -32,7 +32,9 @@ impl Session {
                 // One that is in the way may be gone already, or its owner: then it is made anew.
                 Err(refusal @ (Refusal::NotFound { kind: Kind::Queue, .. } | Refusal::Locked { .. })) => {
                     let is_free = self.node.make_way(self.host.as_str(), name.as_str()).await?;
-                    if !is_free || Instant::now() >= until {
+                    // Where the one that was gone has been made anew by another client, it is that one which is declared.
+                    let stays_locked = !is_free && matches!(refusal, Refusal::Locked { .. });
+                    if stays_locked || Instant::now() >= until {
                         return Err(refusal);
                     }
                 }

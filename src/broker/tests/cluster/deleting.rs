@@ -300,3 +300,23 @@ async fn a_broker_that_stops_leaves_no_exclusive_queue_to_take_an_exchange_along
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_get_a_queue_who_declare_it_at_one_time_as_it_goes_with_its_last_consumer() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        let mut workers = Vec::new();
+        for worker in 0..9 {
+            workers.push(cluster.client(worker % 3).await);
+        }
+        for round in 0..24 {
+            let (queue, last) = (format!("q{round}"), &workers[round % 3]);
+            last.session.declare_queue(temporary(&queue)).await.unwrap();
+            let consumer = last.consume(&queue, 1).await;
+            let declared = workers.iter().map(|worker| worker.session.declare_queue(temporary(&queue)));
+            let ((), declared) = tokio::join!(last.session.cancel(consumer), futures::future::join_all(declared));
+            assert!(declared.iter().all(Result::is_ok), "{declared:?}");
+        }
+    })
+    .await;
+}
