@@ -75,7 +75,9 @@ impl Confirms {
         while let Some(&state) = self.states.front() {
             match (state, &mut run) {
                 (State::Waiting, _) => break,
-                (State::Told, _) => {}
+                // Some libraries keep what overtook others until it is its turn, and let a later word that spans it count
+                // for it: Go's would take a rejected message for stored.
+                (State::Told, run) => run.take().into_iter().for_each(&mut say),
                 (State::Decided(confirmation), Some(word)) if word.confirmation == confirmation => {
                     word.delivery_tag = self.first;
                     word.multiple = true;
@@ -150,6 +152,17 @@ mod tests {
         assert_eq!(told(&mut confirms), [(Stored, 2, true)]);
         confirms.decide(4, Stored);
         assert_eq!(told(&mut confirms), [(Stored, 4, false)]);
+    }
+
+    #[test]
+    fn no_word_spans_one_that_was_told_before() {
+        let mut confirms = confirms(4);
+        confirms.decide(2, Rejected);
+        assert_eq!(told(&mut confirms), [(Rejected, 2, false)]);
+        for number in [1, 3, 4] {
+            confirms.decide(number, Stored);
+        }
+        assert_eq!(told(&mut confirms), [(Stored, 1, false), (Stored, 4, true)]);
     }
 
     #[test]
