@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     Archiving, ArchivingError,
     astray::AstrayShards,
+    backlog::Backlog,
     base,
     contact::Contact,
     figures::{ArchiveFigures, LAG_BOUNDS},
@@ -40,6 +41,8 @@ pub(crate) struct Archiver {
     most_held_bytes: u64,
     pub(super) contact: Contact,
     places: Mutex<HashMap<u32, Place>>,
+    /// Apart from the places, which a step writes back as it has them. Locked behind those where both are.
+    backlogs: Mutex<HashMap<u32, Backlog>>,
     /// Turns of those who archive a log.
     logs: Semaphore,
     /// The turn of who writes a base where there is a gap, which takes as long as that is large: other logs go on meanwhile.
@@ -65,6 +68,7 @@ impl Archiver {
             most_held_bytes,
             contact: Contact::new(archive, most_bytes_a_second),
             places: Mutex::default(),
+            backlogs: Mutex::default(),
             logs: Semaphore::new(LOGS_AT_A_TIME),
             gaps: Semaphore::new(1),
             renewals: Semaphore::new(1),
@@ -82,11 +86,25 @@ impl Archiver {
     }
 
     pub(crate) fn figures(&self) -> ArchiveFigures {
-        let waits = self.places().values().filter_map(|place| place.waits_since).min();
-        let lag = waits.map_or(Duration::ZERO, |since| since.elapsed());
+        let lag = self.waits_since().map_or(Duration::ZERO, |since| since.elapsed());
         let failing = self.contact.failing().or_else(|| self.astray.failing());
         let reached = self.contact.was_reached();
         ArchiveFigures { lag, failing, reached, ..locked(&self.figures).clone() }
+    }
+
+    /// Since when the oldest entry waits that is not archived.
+    fn waits_since(&self) -> Option<Instant> {
+        let places = self.places();
+        let backlogs = locked(&self.backlogs);
+        let seen = places.iter().filter_map(|(group, place)| backlogs.get(group)?.since(place.next));
+        seen.chain(places.values().filter_map(|place| place.waits_since)).min()
+    }
+
+    /// A group that this node leads is applied up to this entry now. To be said also while its step is under way, which may
+    /// wait long for its turn.
+    pub(crate) fn note_applied(&self, group: u32, applied: u64, now: Instant) {
+        let next = self.places().get(&group).map_or(0, |place| place.next);
+        locked(&self.backlogs).entry(group).or_default().note(applied, next, now);
     }
 
     /// What changes whenever something was archived.
@@ -183,6 +201,7 @@ impl Archiver {
     /// Groups that this node leads no more are as far as their leaders say.
     pub(crate) fn keep_only(&self, led: &[u32]) {
         self.places().retain(|group, _| led.contains(group));
+        locked(&self.backlogs).retain(|group, _| led.contains(group));
         self.astray.keep_only(led);
     }
 

@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `archiver.rs` | [`Archiver`]: the next part of each group's log, and bases where it needs them |
 //! | `place.rs` | how far a group's log is archived, and what waits behind that |
+//! | `backlog.rs` | since when that waits |
 //! | `astray.rs` | shards of which the archive has what this cluster has not |
 //! | `contact.rs` | whether the archive does what is asked, and when it may be asked again |
 //! | `base.rs` | a base, written |
@@ -27,6 +28,7 @@
 
 mod archiver;
 mod astray;
+mod backlog;
 mod base;
 mod contact;
 mod cut;

@@ -40,7 +40,7 @@ pub(super) struct Place {
     lost_base: bool,
     /// What was confirmed before this time is archived, in milliseconds since 1970; 0 where that is not known.
     pub(super) until: u64,
-    /// Since when something waits.
+    /// Since when the next part is gathered, or on its way. What is in it may have waited for longer.
     pub(super) waits_since: Option<Instant>,
     /// Bytes that wait, as far as they were counted, and the first entry that was not.
     waiting: (usize, u64),

@@ -128,6 +128,9 @@ impl Inner {
             let led: Vec<Held> = self.held().into_iter().filter(Held::is_led).collect();
             let ids: Vec<u32> = led.iter().map(Held::id).collect();
             archiver.keep_only(&ids);
+            for held in &led {
+                archiver.note_applied(held.id(), held.applied(), Instant::now());
+            }
             steps.archive(&led, &archiver).await;
             archiver.looked_at(&ids);
             // What is under way tells by itself, and better: an archive that is full can be read.

@@ -540,3 +540,18 @@ async fn a_gap_is_told_after_a_restart_though_another_base_has_followed_it() {
     assert_eq!(archiver.figures().last_gap_at, Some(ends_it.complete_at));
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_part_that_is_archived_makes_what_waits_behind_it_no_younger() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, archiver) = archive_in(&directory);
+    archiver.step(&group).await;
+    let (last, waited) = (have_applied(&group, Bytes::from_static(b"word")).await, Duration::from_secs(90));
+    archiver.note_applied(7, last, tokio::time::Instant::now() - waited);
+    archiver.places().get_mut(&7).unwrap().go_on_at(last, 1);
+    assert!(archiver.figures().lag >= waited);
+    archiver.places().get_mut(&7).unwrap().go_on_at(last + 1, 1);
+    assert_eq!(archiver.figures().lag, Duration::ZERO);
+    group.stop().await;
+}
