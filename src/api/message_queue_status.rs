@@ -197,7 +197,8 @@ pub struct BackupSummary {
     pub last: String,
     /// When that was.
     pub last_time: Time,
-    /// A new cluster can begin with what there was at any time since this one.
+    /// When the oldest one was completed. A new cluster can begin with what there was at any time since, except within a gap
+    /// of the archive. Gaps do not move this time, and `ContinuousArchiving` tells of one only until the next backup.
     pub recoverable_from: Time,
     /// When one was last restored to see whether it can be, and could.
     #[serde(default, skip_serializing_if = "Option::is_none")]
