@@ -50,7 +50,7 @@ pub struct MessageQueueStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardSummary>,
 
-    /// Messages in all queues.
+    /// Messages in all queues. Left out while a shard has no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<i64>,
 

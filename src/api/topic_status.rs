@@ -17,11 +17,11 @@ pub struct TopicStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirrors: Option<i32>,
 
-    /// Messages in its queues, handed out ones too, and in its partitions.
+    /// Messages in its queues, handed out ones too, and in its partitions. Left out while one of them has no leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub messages: Option<i64>,
 
-    /// Consumers of its queues.
+    /// Consumers of its queues. Left out while `messages` is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumers: Option<i32>,
 
@@ -46,9 +46,9 @@ pub struct TopicStatus {
 pub struct TopicQueueStatus {
     /// Its name.
     pub name: String,
-    /// Its messages, handed out ones too.
+    /// Its messages, handed out ones too. While it has no `leader` they are not counted, and this is 0.
     pub messages: i64,
-    /// Its consumers.
+    /// Its consumers; 0 while it has no `leader`.
     pub consumers: i32,
     /// The broker that leads it, by its number.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferrymq_admin_api::{DiskUse, NodeStatus, Phase, ShardView};
+use ferrymq_admin_api::{ClusterStatus, DiskUse, NodeStatus, Phase, ShardView};
 use ferrymq_api::{
     Binding, Cluster, ConditionType, FormationRecord, MessageQueue, MessageQueueStatus, NodeState, NodeSummary,
     PlanWaitsFor, Reason, RestoredSummary, ShardSummary, UpdatePlan, condition,
@@ -54,7 +54,7 @@ pub(crate) fn of(
         nodes,
         plan: plan.update.as_ref().map(|update| update_plan(cluster, update)),
         shards: view.map(|view| shards(&view.shards)).or(before.shards),
-        messages: view.map(|view| big(view.messages)).or(before.messages),
+        messages: view.map_or(before.messages, messages),
         queues: view.map(|view| big(view.queues)).or(before.queues),
         backup: backups::summary(cluster, observed, before.backup),
         restored: restored(observed).or(before.restored),
@@ -196,6 +196,11 @@ fn state(observed: &Observed, ordinal: u32, answer: Option<&NodeStatus>) -> Node
         None if observed.brokers.contains_key(&ordinal) => NodeState::Silent,
         None => NodeState::Absent,
     }
+}
+
+/// None while a shard has no leader: only that one counts its messages.
+fn messages(view: &ClusterStatus) -> Option<i64> {
+    view.shards.iter().all(|shard| shard.leader.is_some()).then(|| big(view.messages))
 }
 
 fn shards(shards: &[ShardView]) -> ShardSummary {
@@ -352,6 +357,14 @@ mod tests {
         assert_eq!(mirrors(after("c", Some(1), None)), Some(1), "a broker of an earlier build answers");
         assert_eq!(mirrors(after("c", None, None)), None);
         assert_eq!(mirrors(after("another", Some(3), Some(1))), Some(3));
+    }
+
+    #[test]
+    fn messages_are_not_counted_while_a_shard_has_no_leader() {
+        let mut observed = serving();
+        assert_eq!(status(&observed, |_| {}).messages, Some(0));
+        observed.view.as_mut().unwrap().shards.push(shard(2, &[1, 2, 3], &[]));
+        assert_eq!(status(&observed, |_| {}).messages, None);
     }
 
     #[test]

@@ -65,16 +65,20 @@ pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, n
         (view.declaration.clone(), view.in_sync, view.drift.clone(), view.replicated, view.fewer_mirrors, leaders)
     };
     let counted = |status: &TopicStatus| (status.messages, status.consumers);
-    said(before) != said(now)
-        || resource.status.as_ref().map(counted) != Some((Some(messages(now)), Some(consumers(now))))
+    said(before) != said(now) || resource.status.as_ref().map(counted) != Some((messages(now), consumers(now)))
 }
 
-fn messages(view: &TopicView) -> i64 {
-    queues(view).map(|queue| big(queue.messages)).fold(0, i64::saturating_add)
+/// A queue without a leader is not counted: the broker says 0 of it, whatever it has.
+fn is_counted(view: &TopicView) -> bool {
+    queues(view).all(|queue| queue.leader.is_some())
 }
 
-fn consumers(view: &TopicView) -> i32 {
-    queues(view).map(|queue| small(queue.consumers)).fold(0, i32::saturating_add)
+fn messages(view: &TopicView) -> Option<i64> {
+    is_counted(view).then(|| queues(view).map(|queue| big(queue.messages)).fold(0, i64::saturating_add))
+}
+
+fn consumers(view: &TopicView) -> Option<i32> {
+    is_counted(view).then(|| queues(view).map(|queue| small(queue.consumers)).fold(0, i32::saturating_add))
 }
 
 fn without_counters(status: &TopicStatus) -> TopicStatus {
@@ -106,8 +110,8 @@ pub(crate) fn of(resource: &Topic, topic: Option<&CheckedTopic>, plan: &Plan) ->
     TopicStatus {
         observed_generation: generation,
         mirrors: view.fewer_mirrors.or(topic.and_then(|topic| topic.mirrors)).map(i32::from).or(default_mirrors),
-        messages: Some(messages(view)),
-        consumers: Some(consumers(view)),
+        messages: messages(view),
+        consumers: consumers(view),
         queues: view.queues.iter().map(told).collect(),
         partitions: view.partitions.iter().map(told).collect(),
         conditions,
@@ -274,6 +278,16 @@ mod tests {
         }
         let status = status(&Plan::Settled { view: Arc::new(view), default_mirrors: Some(3) });
         assert_eq!(says(&status, ConditionType::Ready), ("False".to_owned(), "UnderReplicated".to_owned()));
+    }
+
+    #[test]
+    fn a_topic_is_not_counted_while_a_queue_has_no_leader() {
+        let mut view = topic_view(&topic(SPEC));
+        view.queues.first_mut().unwrap().leader = None;
+        let status = status(&Plan::Settled { view: Arc::new(view.clone()), default_mirrors: Some(3) });
+        assert_eq!((status.messages, status.consumers), (None, None));
+        let known = Topic { status: Some(status), ..topic_resource(SPEC) };
+        assert!(!is_to_be_looked_at(&known, Some(&view), Some(&view)));
     }
 
     #[test]
