@@ -151,7 +151,8 @@ fn said(mut input: &[u8]) -> BytesMut {
 pub fn said_by_nodes() -> Vec<Vec<u8>> {
     let request = Request { node: 2, session: 1, sequence: 7, commands: Bytes::from_static(b"commands") };
     let notice = Notice::Missed { shard: 3, run: 1, sequence: 7, queues: Vec::new() };
-    let calls = [Call::Count { shard: 3, queues: vec![7] }, Call::Report].map(|call| (1, encode(&call)));
+    let calls =
+        [Call::Count { shard: 3, queues: vec![7], for_client: true }, Call::Report].map(|call| (1, encode(&call)));
     let tells = [Tell::Submit { shard: 3, request }, Tell::Notice(notice)].map(|tell| (2, tell.encode()));
     // The group and what kind of request it is come before it.
     let to_replica = |message: Bytes| (0, [&[3, 0, 0, 0, 1][..], &message[..]].concat().into());

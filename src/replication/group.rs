@@ -447,6 +447,19 @@ impl<M: Machine> Group<M> {
         read.map(|(read, _)| read.log_id().index).map_err(|_| ProposeError::NotLeader)
     }
 
+    /// Whether a majority of the voters, on each side, has answered this replica within so long; itself counts, so that the only
+    /// voter always has one. `None` where it does not lead in this term.
+    #[must_use]
+    pub fn has_heard_majority(&self, term: u64, within: Duration) -> Option<bool> {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        if metrics.state != ServerState::Leader || metrics.current_term != term {
+            return None;
+        }
+        let is_there = |node: NodeId| node == self.node || was_heard(&metrics, node, within);
+        let sides = metrics.membership_config.membership().get_joint_config();
+        Some(sides.iter().all(|side| side.iter().filter(|node| is_there(**node)).count() > side.len() / 2))
+    }
+
     /// What this replica knows of its group. The members are those that its log names last, committed or not.
     #[must_use]
     pub fn view(&self) -> GroupView {
@@ -477,7 +490,7 @@ impl<M: Machine> Group<M> {
         if let Some(replication) = &metrics.replication {
             for (node, matched) in replication {
                 let behind = last.saturating_sub(matched.map_or(0, |id| id.index));
-                let heard = was_heard(metrics, *node);
+                let heard = was_heard(metrics, *node, HEARD_WITHIN);
                 if voters.contains(node) && *node != self.node {
                     lag = lag.max(behind);
                 }
@@ -564,7 +577,7 @@ impl<M: Machine> Group<M> {
                     let matched = replication.get(node).copied().flatten().map_or(0, |id| id.index);
                     matched + IN_SYNC_WITHIN >= now.last_log_index.unwrap_or(0) && matched > 0
                 };
-                let is_there = |node: &NodeId| *node == self.node || was_heard(&now, *node);
+                let is_there = |node: &NodeId| *node == self.node || was_heard(&now, *node, HEARD_WITHIN);
                 // Once they are in the log, nothing is committed without a majority of them, not even that they go again.
                 let has_majority = voters.iter().filter(|node| is_there(node)).count() > voters.len() / 2;
                 if has_majority && new.iter().all(is_filled) {
@@ -843,10 +856,10 @@ impl<M: Machine> Group<M> {
     }
 }
 
-/// On the leader: a node has answered lately.
-fn was_heard(metrics: &RaftMetrics<Types>, node: NodeId) -> bool {
+/// On the leader: a node has answered within so long.
+fn was_heard(metrics: &RaftMetrics<Types>, node: NodeId, within: Duration) -> bool {
     let answered = metrics.heartbeat.as_ref().and_then(|acks| acks.get(&node).copied().flatten());
-    answered.is_some_and(|at| at.elapsed() < HEARD_WITHIN)
+    answered.is_some_and(|at| at.elapsed() < within)
 }
 
 fn leadership_of(metrics: &RaftMetrics<Types>) -> Leadership {

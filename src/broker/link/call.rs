@@ -26,8 +26,9 @@ pub(crate) enum Call {
     Join { ordinal: u32, uuid: String, zone: Option<String>, version: String },
     /// Propose a command of the catalogue.
     Propose { command: Vec<u8> },
-    /// How many messages and consumers do these queues of a shard that you lead have?
-    Count { shard: u32, queues: Vec<u64> },
+    /// How many messages and consumers do these queues of a shard that you lead have? For a client, that is not answered
+    /// while no majority answers you; an earlier version does not say whom it is for.
+    Count { shard: u32, queues: Vec<u64>, for_client: bool },
     /// Attach a consumer.
     Attach { shard: u32, attachment: Attachment },
     /// Hand out one message to the get of this number; the same one where it asks again. One that has more bytes than there
@@ -63,7 +64,7 @@ impl Call {
     /// The shard and the one queue that this is about: asked of a queue that was deleted, it is answered by [`Reply::Gone`].
     pub(crate) fn queue(&self) -> Option<(u32, QueueId)> {
         let (shard, queue) = match self {
-            Self::Count { shard, queues } => match queues[..] {
+            Self::Count { shard, queues, .. } => match queues[..] {
                 [queue] => (*shard, queue),
                 _ => return None,
             },
@@ -415,5 +416,7 @@ mod tests {
         assert!(decode::<Notice>(&[200]).is_err());
         let purged = encode(&Reply::Purged { messages: 9, left: None });
         assert!(matches!(decode(&purged[..purged.len() - 1]), Ok(Reply::Purged { messages: 9, left: None })));
+        let count = encode(&Call::Count { shard: 1, queues: vec![7], for_client: true });
+        assert!(matches!(decode(&count[..count.len() - 1]), Ok(Call::Count { for_client: false, .. })));
     }
 }

@@ -261,6 +261,8 @@ impl Inner {
 
     /// Releases what nodes hold that are out of reach for too long, or are none of this cluster any more, until this one
     /// stops. Looked at again and again: such a node may still reach this one, and ask for more.
+    ///
+    /// Leaders without a majority pause here as well: unlike the rest of the upkeep, this waits for no disk and no other node.
     pub(super) async fn release_lost_nodes(self: Arc<Self>) {
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -269,6 +271,7 @@ impl Inner {
             looks.tick().await;
             let mut lost = BTreeSet::new();
             for (_, replica) in self.all_replicas() {
+                replica.pause_without_majority();
                 lost.extend(replica.group.machine().nodes().filter(|node| !self.reaches(*node)));
             }
             missed.retain(|node, _| lost.contains(node));

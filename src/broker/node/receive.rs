@@ -164,8 +164,8 @@ impl Inner {
                 Ok((index, answer)) => Reply::Answer { index, answer },
                 Err(_) => Reply::NotLeader,
             },
-            Call::Count { shard, queues } => {
-                let replica = self.replica(shard);
+            Call::Count { shard, queues, for_client } => {
+                let replica = self.replica(shard).filter(|replica| !for_client || !replica.group.machine().is_paused());
                 let counts = replica.and_then(|replica| replica.group.machine().count(&queues));
                 counts.map_or(Reply::NotLeader, Reply::Counts)
             }

@@ -172,18 +172,18 @@ impl Inner {
         }
     }
 
-    /// Counts queues of one shard. In one that is gone there is nothing.
+    /// Counts queues of one shard, as its leader has them, with a majority or without. In one that is gone there is nothing.
     pub(crate) async fn count(&self, shard: u32, queues: Vec<u64>) -> Result<Vec<QueueCounts>, Refusal> {
-        match self.ask_leader(shard, &Call::Count { shard, queues }).await? {
+        match self.ask_leader(shard, &Call::Count { shard, queues, for_client: false }).await? {
             Reply::Counts(counts) => Ok(counts),
             Reply::Gone => Ok(vec![QueueCounts::default()]),
             _ => Err(unavailable("the queue's leader gave an answer that makes no sense")),
         }
     }
 
-    /// Counts a queue, which must be there.
+    /// Counts a queue for a client; it must be there.
     pub(crate) async fn count_queue(&self, queue: &QueuePlace) -> Result<QueueCounts, Refusal> {
-        let call = Call::Count { shard: queue.shard, queues: vec![queue.id.get()] };
+        let call = Call::Count { shard: queue.shard, queues: vec![queue.id.get()], for_client: true };
         match self.ask_about(queue, &call).await? {
             Reply::Counts(counts) => Ok(counts.first().copied().unwrap_or_default()),
             _ => Err(unavailable("the queue's leader gave an answer that makes no sense")),

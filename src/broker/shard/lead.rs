@@ -31,6 +31,8 @@ pub(super) struct Lead {
     pub(super) unheard: BTreeMap<NodeId, bool>,
     /// Nobody is awaited any more: messages are handed out.
     pub(super) has_begun: bool,
+    /// No majority has answered for a while, and another one may lead: nothing is handed out.
+    pub(super) is_paused: bool,
     /// Nodes whose consumers are attached, or hold something.
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) bodies: Bodies,
@@ -57,6 +59,7 @@ impl Lead {
             telling: BTreeMap::new(),
             unheard: BTreeMap::new(),
             has_begun: false,
+            is_paused: false,
             nodes: BTreeSet::new(),
             bodies: Bodies::default(),
             doubts: BTreeMap::new(),
@@ -183,7 +186,7 @@ impl Lead {
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
     pub(super) fn hand_out(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
         self.unread.remove(&id);
-        if !self.awaited.is_empty() {
+        if !self.awaited.is_empty() || self.is_paused {
             return;
         }
         let (Some(handout), Some(queue)) = (self.handouts.get_mut(&id), machine.queue(id)) else { return };

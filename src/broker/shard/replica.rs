@@ -7,6 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -20,6 +21,9 @@ use super::{Intake, ShardState, intake::Answers};
 const READ_AHEAD_BYTES: usize = 1 << 20;
 /// How often an entry is looked up that is being written elsewhere meanwhile.
 const FINDS: usize = 3;
+/// A leader that no majority has answered for so long hands nothing out. Far more than its lease, which slow disks let run out
+/// again and again.
+const PAUSE_AFTER: Duration = Duration::from_secs(5);
 
 /// Who hears of a change of leader.
 pub(crate) trait OnLeader: Send + Sync + 'static {
@@ -60,6 +64,18 @@ impl Replica {
     /// so it is not told before this replica can take that.
     pub(crate) fn serves(&self) -> Option<u64> {
         Some(self.serves.load(Ordering::Acquire)).filter(|term| *term > 0)
+    }
+
+    /// Pauses the hand-outs while no majority answers, and resumes them when one does. A leader that is cut off does not hear
+    /// that it was replaced: what it has may have been settled elsewhere long ago.
+    pub(crate) fn pause_without_majority(&self) {
+        let Some(term) = self.serves() else { return };
+        match self.group.has_heard_majority(term, PAUSE_AFTER) {
+            Some(true) => self.group.machine().resume(term),
+            Some(false) => self.group.machine().pause(term),
+            // It is about to follow.
+            None => {}
+        }
     }
 
     /// Reads entries of the log for the leader of this term: the first, and others until there are enough bytes.

@@ -130,6 +130,29 @@ impl ShardState {
         self.lead = None;
     }
 
+    /// The leader of this term hands nothing out until it resumes. Consumers stay attached, and keep what they hold.
+    pub(crate) fn pause(&mut self, term: u64) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && !lead.is_paused) else { return };
+        tracing::warn!(shard = self.shard, term, "no majority of a shard's mirrors answers: nothing is handed out");
+        lead.is_paused = true;
+    }
+
+    /// The leader of this term goes on where it has paused, also for consumers that came or got room meanwhile.
+    pub(crate) fn resume(&mut self, term: u64) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && lead.is_paused) else { return };
+        tracing::info!(shard = self.shard, term, "a majority of a shard's mirrors answers again");
+        lead.is_paused = false;
+        let queues: Vec<QueueId> = lead.handouts.keys().copied().collect();
+        for queue in queues {
+            self.hand_out(queue);
+        }
+    }
+
+    /// Whether this replica leads and has paused: its queues may be others by now than it knows.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.is_paused)
+    }
+
     /// Attaches a consumer; `None` where this replica does not lead, or does not know yet who has a queue for itself, and where
     /// it is being decided whether the queue stays.
     pub(crate) fn attach(&mut self, node: NodeId, attachment: &Attachment) -> Option<bool> {
@@ -220,10 +243,10 @@ impl ShardState {
         }
     }
 
-    /// Takes a message for a get; `None` where this replica does not lead. A get that asks again is given what it took.
+    /// Takes a message for a get; `None` where this replica does not lead, or has paused. A get that asks again is given what it took.
     pub(crate) fn get(&mut self, key: ConsumerKey, queue: u64, again: bool) -> Option<Taken> {
         let lead = self.lead.as_mut()?;
-        if !lead.awaited.is_empty() {
+        if !lead.awaited.is_empty() || lead.is_paused {
             return None;
         }
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Taken::Nothing) };
@@ -259,10 +282,10 @@ impl ShardState {
         }
     }
 
-    /// Begins to purge a queue, or goes on with these numbers. `None` where this replica does not lead, or does not know yet what
-    /// consumers hold.
+    /// Begins to purge a queue, or goes on with these numbers. `None` where this replica does not lead, has paused, or does not
+    /// know yet what consumers hold.
     pub(crate) fn purge(&self, queue: u64, numbers: Option<(u64, u64)>) -> Option<Purge> {
-        let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty())?;
+        let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Purge::default()) };
         let ready = lead.handouts.get(&id).map_or(queue.len(), |handout| handout.ready(queue));
         let (from, upto) = numbers.unwrap_or((0, u64::MAX));
@@ -781,6 +804,22 @@ mod tests {
         let entries = (1..).zip(entries).map(put).collect();
         state.lead(1, BTreeSet::new());
         (state, entries)
+    }
+
+    #[test]
+    fn a_leader_that_has_paused_hands_out_nothing_and_leaves_no_consumer_silent_when_it_resumes() {
+        let told = Arc::new(Told::default());
+        let (mut state, entries) = leader(&told, &[&[(QUEUE, 1)]]);
+        state.attach(2, &attachment(7)).unwrap();
+        state.pause(1);
+        state.read(1, vec![(1, Some(entries[0].clone()))]);
+        assert!(state.get(ConsumerKey { node: 2, consumer: 8 }, QUEUE.get(), false).is_none());
+        assert_eq!(state.purge(QUEUE.get(), None), None);
+        assert_eq!(state.count(&[QUEUE.get()]).unwrap()[0].ready, 1, "status and metrics go on");
+        state.resume(2);
+        assert!(told.delivered.lock().unwrap().is_empty());
+        state.resume(1);
+        assert_eq!(*told.delivered.lock().unwrap(), [(2, 1, false)]);
     }
 
     #[test]

@@ -237,6 +237,72 @@ async fn a_leader_that_is_cut_off_has_no_reader_begin_at_an_earlier_end_of_a_log
     .await;
 }
 
+/// The node that leads most, and a client of it. Each shard has a queue with one message.
+async fn leader_with_backlog(cluster: &Cluster) -> (usize, Client) {
+    cluster.all_healthy().await;
+    let leader = (0..3).max_by_key(|ordinal| cluster.node(*ordinal).statistics().shards.led).unwrap();
+    let mut client = cluster.client(leader).await;
+    for number in 0..12 {
+        let name = format!("q{number}");
+        client.declare(&name).await;
+        client.publish(&name, "before").await;
+    }
+    client.all_confirmed().await;
+    (leader, client)
+}
+
+/// Waits until a node without a majority counts a queue that it leads no more for its own client; gives that queue.
+async fn paused_queue(node: &Node, client: &Client) -> String {
+    let led = || node.objects("q", 12).queues.pop();
+    until("it leads a queue", || led().is_some()).await;
+    let name = led().unwrap().name;
+    while timeout(Duration::from_secs(1), client.session.check_queue(&queue(&name).name)).await.is_ok() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    name
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_cut_off_does_not_hand_out_again_what_was_settled_elsewhere() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let cut = cluster.with_links().await;
+        let (leader, mut behind) = Box::pin(leader_with_backlog(&cluster)).await;
+        let mut other = cluster.client((leader + 1) % 3).await;
+        cut.send_replace(Some(cluster.ports[leader]));
+        let name = Box::pin(paused_queue(cluster.node(leader), &behind)).await;
+        let queue = queue(&name).name;
+        let got = other.session.get(&queue).await.unwrap().unwrap();
+        other.accept(&[got.delivery]);
+        assert_eq!(other.session.check_queue(&queue).await.unwrap().messages, 0);
+
+        behind.consume(&name, 0).await;
+        let got = timeout(Duration::from_secs(1), Box::pin(behind.session.get(&queue))).await;
+        assert!(got.is_err(), "a get is answered");
+        cut.send_replace(None);
+        other.publish(&name, "after").await;
+        assert_eq!(bodies(&behind.receive(1).await), ["after"]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_paused_tells_its_figures_and_goes_on_when_its_majority_is_back() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (leader, mut client) = Box::pin(leader_with_backlog(&cluster)).await;
+        cluster.stop((leader + 1) % 3).await;
+        cluster.stop((leader + 2) % 3).await;
+        let name = Box::pin(paused_queue(cluster.node(leader), &client)).await;
+        client.consume(&name, 0).await;
+        let figures = cluster.node(leader).objects("q", 12).queues;
+        assert!(figures.iter().any(|it| it.name == name && it.ready == 1 && it.consumers == 1), "{figures:?}");
+        cluster.start((leader + 2) % 3).await;
+        assert_eq!(bodies(&client.receive(1).await), ["before"]);
+    })
+    .await;
+}
+
 /// What the client publishes next would be routed without the binding.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bind_is_refused_at_a_broker_that_does_not_get_the_binding() {
