@@ -99,7 +99,13 @@ pub(crate) fn next(
     let before = Recipe::read(cluster, observed).filter(|_| runs);
     let listeners = recipe::listeners(cluster, before.as_ref(), observed);
     let overdue = is_overdue(resource, now);
-    let asked = Asked { brought: &settings.broker_image, approved, overdue, now };
+    // Before there is a cluster no broker has served with anything.
+    let formed = recorded.is_some_and(|recorded| recorded.complete);
+    // One time for what is held and for what is said of it.
+    let clock = SystemTime::now();
+    let loses_certificate =
+        formed && before.as_ref().is_some_and(|it| certificates::would_be_lost(cluster, observed, &it.template, clock));
+    let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, now };
     let Pods { image, kept, update } = pods(cluster, observed, before.clone(), asked);
     let gate = update.as_ref().map_or(Gate::Open, |update| update.gate);
     let restart = match restart::decide(cluster, observed, gate) {
@@ -108,8 +114,6 @@ pub(crate) fn next(
         }
         restart => restart,
     };
-    // Before there is a cluster no broker has served with anything.
-    let formed = recorded.is_some_and(|recorded| recorded.complete);
     let trial = formed.then(|| trial::next(before.as_ref(), kept.as_ref(), &restart, observed, now)).flatten();
     let restart = match (restart, trial.as_ref().and_then(Trial::why_held)) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
@@ -135,7 +139,7 @@ pub(crate) fn next(
         overdue,
         forming,
         restart,
-        certificates: certificates::next(cluster, observed, SystemTime::now()),
+        certificates: certificates::next(cluster, observed, clock),
         operator_namespace: settings.lease.as_ref().map(|lease| lease.namespace.clone()),
         lost_volume: machines::lost_volume(cluster, observed, now),
     }
@@ -160,12 +164,14 @@ struct Asked<'a> {
     approved: Option<&'a str>,
     /// Brokers were away for longer than a restart takes.
     overdue: bool,
+    /// Brokers have a certificate for clients, and the one that the spec asks for in its place cannot be used.
+    loses_certificate: bool,
     now: Timestamp,
 }
 
 /// What pods are to be made of, and the restarts that are to come.
 fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: Asked<'_>) -> Pods {
-    let Asked { brought, approved, overdue, now } = asked;
+    let Asked { brought, approved, overdue, loses_certificate, now } = asked;
     let asked = cluster.pods.image.as_deref();
     let Some(before) = before else {
         return Pods { image: asked.unwrap_or(brought).to_owned(), kept: None, update: None };
@@ -191,7 +197,11 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         // What was begun goes on as what it was begun as.
         let begun = Target { by_operator: false, image: &running, mark: &mark };
         let update = if !outdated.is_empty() {
-            plan(begun, outdated, gate(cluster, begun, approved, now))
+            plan(
+                begun,
+                outdated,
+                if loses_certificate { Gate::Certificate } else { gate(cluster, begun, approved, now) },
+            )
         } else if asked.is_none() && brought != running {
             plan(newer, all(), gate_of_newer)
         } else {
@@ -202,6 +212,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     let target = Target { mark: &mark, image: &image, by_operator: before.mark == mark };
     let gate = match restores(cluster, observed, &before) {
         Some(true) => Gate::Restore,
+        _ if loses_certificate => Gate::Certificate,
         // What cannot start is not kept until a window opens.
         _ if !target.by_operator && does_not_run(observed, overdue) => Gate::Open,
         Some(false) => Gate::Restore,

@@ -34,6 +34,8 @@ pub(crate) enum Gate {
     Window(Option<Timestamp>),
     /// When all is there that the cluster begins with: brokers know from where, and the spec does not say it any more.
     Restore,
+    /// When the certificate can be used that somebody else makes: brokers have another one, and would start without any.
+    Certificate,
 }
 
 /// What is to be run, and who wants it.

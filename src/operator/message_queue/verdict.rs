@@ -351,6 +351,11 @@ fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&Format
                 );
                 verdict(kind, false, Reason::RestartWaits, message)
             }
+            Gate::Certificate => {
+                let why = &plan.certificates.judged.message;
+                let message = format!("{to_be}, when the certificate that spec.tls asks for can be used: {why}");
+                verdict(kind, false, Reason::RestartWaits, message)
+            }
             Gate::Open => {
                 let now = done.restarted.as_ref().map(|name| format!("; {name} restarts now")).unwrap_or_default();
                 verdict(kind, false, Reason::RestartingBrokers, format!("{to_be}{now}"))

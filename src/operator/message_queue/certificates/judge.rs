@@ -61,6 +61,13 @@ pub(super) fn judge(
     Judged { valid: true, reason: Reason::CertificatesCurrent, message: sentences.join("; "), stalls: false }
 }
 
+/// Whether the spec asks for a certificate that somebody else makes, and that is not there or cannot be used.
+pub(super) fn is_given_unusable(cluster: &Cluster, observed: &Observed, now: SystemTime) -> bool {
+    cluster.tls.as_ref().is_some_and(|tls| {
+        !matches!(tls.source, CertificateSource::Generated(_)) && of_given(cluster, &tls.source, observed, now).is_err()
+    })
+}
+
 /// The certificate that somebody else makes.
 fn of_given(
     cluster: &Cluster,
@@ -110,7 +117,7 @@ fn withheld(name: &str) -> Judged {
 fn missing(name: &str) -> Judged {
     let message = format!(
         "spec.tls names Secret {name}, which is not there; make it with kubectl create secret tls {name} --cert=FILE --key=FILE. \
-         Until then listeners with TLS refuse clients"
+         Until then brokers that have no other certificate refuse clients with TLS"
     );
     Judged::wrong(Reason::CertificateSecretMissing, true, message)
 }

@@ -29,7 +29,7 @@ mod there;
 use std::{collections::BTreeSet, time::SystemTime};
 
 use ferrymq_api::{CertificateSource, Cluster, Lives};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{PodTemplateSpec, Secret};
 
 pub(crate) use decide::{Decision, Next};
 pub(crate) use judge::Judged;
@@ -91,6 +91,22 @@ pub(crate) fn next(cluster: &Cluster, observed: &Observed, now: SystemTime) -> C
     };
     let judged = judge::judge(cluster, observed, internal.as_ref(), clients.as_ref(), now);
     Certificates { internal, clients, judged }
+}
+
+/// Whether a restart would take its certificate from a broker and give it none that can be used. It would be ready all the same,
+/// so nothing else keeps the next one from following. `decided` is what pods are made of now.
+pub(crate) fn would_be_lost(
+    cluster: &Cluster,
+    observed: &Observed,
+    decided: &PodTemplateSpec,
+    now: SystemTime,
+) -> bool {
+    let asked = client_secret(cluster);
+    let pods = observed.pods.values().filter_map(|pod| pod.spec.as_ref()).chain(&decided.spec);
+    let is_another_shown = pods.flat_map(|pod| pod.volumes.iter().flatten()).any(|volume| {
+        volume.name == names::CLIENT_TLS_VOLUME && volume.secret.as_ref().is_some_and(|it| it.secret_name != asked)
+    });
+    is_another_shown && judge::is_given_unusable(cluster, observed, now)
 }
 
 /// Whether a Secret holds an authority that the operator made for the listeners of a cluster. One that was put back from a copy

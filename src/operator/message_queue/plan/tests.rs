@@ -655,3 +655,47 @@ fn data_is_not_called_lost_while_a_broker_that_was_to_go_is_unheard() {
     observed.brokers.insert(2, Ok(node(2, Phase::Unformed, None)));
     assert!(matches!(forming(&observed), Forming::DataLost(_)));
 }
+
+const GENERATED: &str = "{storage: {size: 1Gi}, tls: {}}";
+
+const GIVEN: &str = "{storage: {size: 1Gi}, tls: {mode: Secret, secretName: mine}}";
+
+#[test]
+fn brokers_keep_their_certificate_until_the_one_in_its_place_can_be_used() {
+    let mut observed = written_by(GENERATED, "ferrymq:1");
+    let issued = "{storage: {size: 1Gi}, tls: {mode: CertManager, issuerRef: {name: corporate}}}";
+    for spec in [GIVEN, issued] {
+        let plan = next_of(spec, &observed, "ferrymq:1");
+        assert_eq!(plan.update.unwrap().gate, Gate::Certificate);
+        assert_eq!(&plan.kept.unwrap().template, template(&mut observed));
+    }
+    let (now, life) = (SystemTime::now(), ferrymq_api::Lives::default().certificate);
+    let authority = ferrymq_tls::Authority::make("corporate", now, life).unwrap();
+    let hosts = ["orders.shop.svc".to_owned()];
+    let issue = || authority.issue(&hosts, ferrymq_tls::Usage::Server, now, life).unwrap();
+    let (one, other) = (issue(), issue());
+    let bytes = |text: &str| k8s_openapi::ByteString(text.into());
+    for (key, gate) in [(&other.key, Gate::Certificate), (&one.key, Gate::Open)] {
+        let data = json!({"tls.crt": bytes(&one.certificate), "tls.key": bytes(key)});
+        observed.given_certificate = serde_json::from_value(json!({"metadata": {}, "data": data})).unwrap();
+        assert_eq!(next_of(GIVEN, &observed, "ferrymq:1").update.unwrap().gate, gate);
+    }
+}
+
+#[test]
+fn restarts_that_were_begun_stop_where_the_new_certificate_cannot_be_used() {
+    let old = template(&mut written_by(GENERATED, "ferrymq:1")).spec.clone();
+    let mut observed = Observed { objects: written_by(GIVEN, "ferrymq:1").objects, ..rolling(["old", "old", "new"]) };
+    observed.pods.get_mut(&0).unwrap().spec = old;
+    assert_eq!(next_of(GIVEN, &observed, "ferrymq:1").restart, Restart::Hold);
+}
+
+#[test]
+fn who_has_no_certificate_to_lose_does_not_wait_for_one() {
+    let newer = "{storage: {size: 1Gi}, image: 'ferrymq:2', tls: {mode: Secret, secretName: mine}}";
+    for before in [THREE, GIVEN] {
+        assert!(next_of(newer, &written_by(before, "ferrymq:1"), "ferrymq:1").kept.is_none());
+    }
+    let (unformed, now) = (written_by(GENERATED, "ferrymq:1"), "2026-11-22T12:00:00Z".parse().unwrap());
+    assert!(next(&resource(GIVEN), &cluster(GIVEN), &unformed, &settings(), now).kept.is_none());
+}
