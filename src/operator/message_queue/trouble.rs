@@ -64,16 +64,19 @@ pub(crate) fn none_gets_on(observed: &Observed) -> bool {
 
 /// Brokers that do not take the operator's token.
 fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
-    let first = names::pod(&cluster.name, *observed.strangers.first()?);
+    if observed.strangers.is_empty() {
+        return None;
+    }
     let all: Vec<String> = observed.strangers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     Some(Trouble {
         reason: Reason::TokenUnknown,
         message: format!(
             "{} do not know the token in Secret {}, which was changed, or made anew; they serve clients, and read it when \
-             they start: put the old one back, or restart them one after the other: kubectl delete pod/{first} \
-             --namespace {}",
+             they start: put the old one back, or restart them all together, as brokers with different tokens refuse each \
+             other; clients are not served until they are back: kubectl delete pod {} --namespace {}",
             all.join(", "),
             names::token_secret(&cluster.name),
+            all.join(" "),
             cluster.namespace
         ),
         stalls: true,
@@ -364,6 +367,7 @@ mod tests {
         let trouble = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0);
         assert_eq!((trouble.reason, trouble.stalls), (Reason::TokenUnknown, true));
         assert!(trouble.message.starts_with("orders-0, orders-2 do not know the token in Secret orders-token"));
+        assert!(trouble.message.contains("kubectl delete pod orders-0 orders-2 --namespace"), "{}", trouble.message);
     }
 
     #[test]
