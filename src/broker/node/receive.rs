@@ -16,11 +16,14 @@ use crate::{
     link::{Call, Hello, Notice, Receive, Reply, Tell, decode, encode},
 };
 
+/// Why a link is refused whose token is another one. Nodes of other builds know that refusal by these words: they must stay.
+pub(super) const ANOTHER_TOKEN: &str = "the other node has another token; both must be of one cluster";
+
 impl Receive for Inner {
     fn greet(&self, hello: &Hello) -> Result<Hello, String> {
         let own = self.hello();
         if !same(&own.token, &hello.token) {
-            return Err("the other node has another token; both must be of one cluster".into());
+            return Err(ANOTHER_TOKEN.into());
         }
         if !own.cluster_id.is_empty() && !hello.cluster_id.is_empty() && own.cluster_id != hello.cluster_id {
             return Err(format!("this node is of cluster {}, not of {}", own.cluster_id, hello.cluster_id));

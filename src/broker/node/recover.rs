@@ -25,6 +25,7 @@ use super::{
     Inner, PlacementRefusal,
     lost::{Remains, most_of},
     phase::queues_of,
+    receive::ANOTHER_TOKEN,
 };
 use crate::{
     catalogue::{CATALOGUE_GROUP, Catalogue, CatalogueMachine, Command},
@@ -62,6 +63,8 @@ enum Found {
     Stranger,
     /// One that is empty.
     Empty,
+    /// One that runs with another token, and does not say what it has.
+    Refusing,
     Nobody,
 }
 
@@ -174,6 +177,12 @@ impl Inner {
                         "broker {ordinal} came in since this one was there last, and may have more; ask that one"
                     ));
                 }
+                Found::Refusing => {
+                    return refused(format!(
+                        "broker {ordinal} runs with another token than this one, and may have all its data; restart all \
+                         brokers together, so that they read the same one"
+                    ));
+                }
                 Found::Itself(_) => format!("broker {ordinal} has its data, and goes on with it"),
                 Found::Empty => format!("broker {ordinal} has lost its data, and comes in as a new one"),
                 Found::Nobody => format!(
@@ -206,19 +215,26 @@ impl Inner {
     async fn look_for(&self, node: NodeId, ordinal: u32) -> Found {
         let (itself, anybody) = (Hello { wanted: node, ..self.hello() }, self.hello());
         let call = Call::HasShard { shard: CATALOGUE_GROUP };
-        match tokio::join!(self.ask_at(ordinal, &itself, &call), self.ask_at(ordinal, &anybody, &call)) {
+        match tokio::join!(self.ask_at(ordinal, &itself, &call), self.answer_at(ordinal, &anybody, &call)) {
             (Some(Reply::Shard { last, .. }), _) => Found::Itself(last),
-            (_, Some(Reply::Shard { last: (0, 0), .. })) => Found::Empty,
-            (_, Some(_)) => Found::Stranger,
+            (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Found::Empty,
+            (_, Ok(Some(_))) => Found::Stranger,
+            (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Found::Refusing,
             _ => Found::Nobody,
         }
     }
 
     /// Asks whoever is at a node's place.
     async fn ask_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> Option<Reply> {
+        self.answer_at(ordinal, hello, call).await.ok().flatten()
+    }
+
+    /// What is answered at a node's place, or why the link failed; nothing where the answer is late or cannot be read.
+    async fn answer_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> io::Result<Option<Reply>> {
         let address = self.address_of(ordinal);
         let asked = link::ask(&*self.settings.network, &address, hello, encode(call));
-        decode(&timeout(ANSWERS_WITHIN, asked).await.ok()?.ok()?).ok()
+        let Ok(answer) = timeout(ANSWERS_WITHIN, asked).await else { return Ok(None) };
+        Ok(decode(&answer?).ok())
     }
 
     /// Notes what this node does at its next start, and ends the process for that: no link of before is open then.

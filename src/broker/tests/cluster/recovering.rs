@@ -153,3 +153,18 @@ async fn a_recovery_that_was_not_noted_is_not_done_at_the_next_start() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn brokers_with_another_token_are_not_taken_for_gone() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        cluster.all_healthy().await;
+        for ordinal in [1, 2] {
+            cluster.stop(ordinal).await;
+            cluster.start_as(Settings { token: "another".into(), ..cluster.settings(ordinal) }).await;
+        }
+        let refusal = cluster.node(0).recover(false).await.unwrap_err().to_string();
+        assert!(refusal.contains("broker 1 runs with another token"), "{refusal}");
+    })
+    .await;
+}
