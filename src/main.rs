@@ -2,14 +2,17 @@
 //! kubectl, and nothing else.
 
 use std::{
+    convert::Infallible,
     env,
     io::IsTerminal,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
 use anyhow::{Context, anyhow};
 use clap::{Parser, Subcommand};
+use ferrymq_allocator::{Allocator, Purger};
 use ferrymq_cli::{
     ctl::{self, CtlError},
     dev::asked_to_stop,
@@ -20,7 +23,10 @@ use tracing_subscriber::EnvFilter;
 mod launch;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
+
+/// How often a broker gives back the memory that it has freed.
+const PURGE_EVERY: Duration = Duration::from_millis(250);
 
 /// Message queues for Kubernetes.
 #[derive(Parser)]
@@ -144,6 +150,15 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
             // To return would be to wait for the threads that the disk holds. All that was confirmed is synced.
             std::process::exit(1)
         }
+        never = purge(&running) => match never {},
+    }
+}
+
+async fn purge(running: &ferrymq_server::Running) -> Infallible {
+    let purger = Purger::default();
+    loop {
+        purger.purge(running.is_memory_tight());
+        tokio::time::sleep(PURGE_EVERY).await;
     }
 }
 

@@ -109,6 +109,7 @@ pub struct Running {
     admin: SocketAddr,
     metrics: Option<SocketAddr>,
     clients: Vec<(String, SocketAddr)>,
+    memory_high_water: u64,
     stop: watch::Sender<bool>,
     tasks: JoinSet<()>,
     /// Looks at the files of certificates until the broker is gone.
@@ -144,6 +145,7 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         None => Arc::new(Tcp),
     };
     let disk_bytes = disk::used(&configuration.data_directory).map(|disk| disk.capacity_bytes);
+    let memory_high_water = configuration.memory_high_water_bytes.unwrap_or_else(memory::default_high_water);
     let cluster = &configuration.cluster;
     let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes));
     let restore_from = configuration.restore_from.as_ref().map(archives::opener);
@@ -159,7 +161,7 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         peer_address: configuration.peer_address.clone(),
         token: token.trim().to_owned(),
         memory_used: Arc::new(memory::used),
-        memory_high_water: configuration.memory_high_water_bytes.unwrap_or_else(memory::default_high_water),
+        memory_high_water,
         archiving,
         restore_from,
         timing: ferrymq_broker::Timing::default(),
@@ -209,7 +211,16 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         tasks.spawn(ferrymq_management::serve_metrics(listener, metrics, told_to(stopping)));
     }
     let _files = certificates.keep_up();
-    Ok(Running { node, admin: admin_address, metrics: metrics_address, clients: addresses, stop, tasks, _files })
+    Ok(Running {
+        node,
+        admin: admin_address,
+        metrics: metrics_address,
+        clients: addresses,
+        memory_high_water,
+        stop,
+        tasks,
+        _files,
+    })
 }
 
 /// Returns when the broker is told to stop.
@@ -243,6 +254,12 @@ impl Running {
     #[must_use]
     pub fn client_addresses(&self) -> &[(String, SocketAddr)] {
         &self.clients
+    }
+
+    /// Whether the process takes more than two thirds of the memory at which publishers wait.
+    #[must_use]
+    pub fn is_memory_tight(&self) -> bool {
+        memory::used() > self.memory_high_water / 3 * 2
     }
 
     /// Waits until the broker cannot go on, and says why.

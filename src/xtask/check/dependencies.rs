@@ -17,6 +17,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("queue", &["core", "pages", "wire"]),
     ("journal", &[]),
     ("wire", &[]),
+    ("allocator", &[]),
     ("base2histogram", &[]),
     ("replication", &["journal", "pages", "wire"]),
     ("broker", &["archive", "core", "pages", "queue", "journal", "replication", "admin-api", "wire"]),
@@ -38,7 +39,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("fuzz", &["admin-api", "amqp", "api", "archive", "broker", "core", "journal", "queue", "replication", "testkit"]),
     // Its client, to form the brokers that are measured.
     ("xtask", &["admin-api"]),
-    ("ferrymq", &["admin-api", "api", "bench", "cli", "operator", "server", "tls"]),
+    ("ferrymq", &["admin-api", "allocator", "api", "bench", "cli", "operator", "server", "tls"]),
 ];
 
 /// What tests and examples may use besides: those of the admin API's client serve a fake by the real server, `ctl` looks
