@@ -171,7 +171,8 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     let left = names::pod(&cluster.name, *rest.iter().find(has_data)?);
     let lost: Vec<String> = lost.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     Some(format!(
-        "what {} had is gone, and without that there is no majority of {} brokers: bring the volumes back; or see what {left} has, \
+        "what {} had is gone, and without that there is no majority of {} brokers: set replicas to 0, bring all volumes \
+         back, and only then put replicas back; or see what {left} has, \
          and decide whether the cluster goes on with it: kubectl exec {left} --namespace {} -- /ferrymq ctl recover",
         lost.join(", "),
         members.len(),
@@ -217,8 +218,9 @@ fn record(id: &str, members: Vec<MemberRecord>, mirrors: Option<i32>) -> Formati
 
 fn data_lost(recorded: &FormationRecord, cluster: &Cluster) -> String {
     format!(
-        "no broker has the data of cluster {} any more: all {} volumes are empty. Bring the volumes back, or delete this \
-         MessageQueue and make it again to begin with an empty cluster; until then nothing is formed",
+        "no broker has the data of cluster {} any more: all {} volumes are empty. Set replicas to 0, bring all volumes \
+         back, and only then put replicas back; or delete this MessageQueue \
+         and make it again to begin with an empty cluster; until then nothing is formed",
         recorded.cluster_id, cluster.replicas
     )
 }
@@ -329,6 +331,7 @@ mod tests {
         observed.brokers.insert(1, Ok(node(1, Phase::Starting, Some("c"))));
         let told = few_left(&three(), &observed).unwrap();
         assert!(told.starts_with("what orders-0, orders-2 had is gone") && told.contains("exec orders-1 "), "{told}");
+        assert!(told.contains("set replicas to 0, bring all volumes back"), "{told}");
         // One that does not answer may have its data.
         observed.brokers.insert(2, Err("timed out".to_owned()));
         assert_eq!(few_left(&three(), &observed), None);
