@@ -90,7 +90,8 @@ impl Errand {
     }
 }
 
-/// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should.
+/// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, or a move
+/// leaves something for another run.
 ///
 /// # Errors
 ///
@@ -131,7 +132,7 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
     let rows = messages(&errand, &mut links, &plan).await?;
     links.forget().await;
     let text = format!("{}\n{}", report::left(&plan.left), report::queues(&rows));
-    Ok(Answer { text, exit_code: u8::from(!report::is_well(&rows)) })
+    Ok(Answer { text, exit_code: u8::from(!report::is_well(&plan, &rows, arguments.copy)) })
 }
 
 async fn messages(errand: &Errand, links: &mut Links, plan: &Plan) -> Result<Vec<Row>, ImportError> {

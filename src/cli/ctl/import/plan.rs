@@ -31,6 +31,8 @@ pub(super) struct Plan {
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
     pub(super) left: Vec<Left>,
+    /// Whether RabbitMQ has queues that its list left out.
+    pub(super) misses_queues: bool,
 }
 
 /// An exchange to be made.
@@ -117,6 +119,7 @@ fn leave_unlisted(definitions: &Definitions, plan: &mut Plan) {
         if source.is_empty() && !destination.starts_with("amq.") && !listed.contains(destination.as_str()) {
             let why = "missed, as queues came or went while RabbitMQ listed them; run the same command again";
             plan.leave("queue", destination, why);
+            plan.misses_queues = true;
         }
     }
 }
@@ -347,5 +350,6 @@ mod tests {
         let plan = plan(&definitions("[]", queues, bindings), &[]);
         let left: Vec<_> = plan.left.iter().filter(|left| left.kind == "queue").map(|left| &*left.name).collect();
         assert_eq!(left, ["slipped"]);
+        assert!(plan.misses_queues);
     }
 }

@@ -112,9 +112,10 @@ fn sentences(row: &Row) -> Vec<String> {
     told
 }
 
-/// Whether all is as it should be.
-pub(super) fn is_well(rows: &[Row]) -> bool {
-    rows.iter().all(|row| row.verified.as_ref().is_none_or(String::is_empty))
+/// Whether all is as it should be. After a copy RabbitMQ has everything still; after a move nothing is to wait for another run.
+pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
+    let is_all_moved = !plan.misses_queues && rows.iter().all(|row| row.left == 0);
+    (copy || is_all_moved) && rows.iter().all(|row| row.verified.as_ref().is_none_or(String::is_empty))
 }
 
 #[cfg(test)]
@@ -149,6 +150,16 @@ mod tests {
         {
             assert!(text.contains(part), "{part}: {text}");
         }
-        assert!(!is_well(&[row]));
+        assert!(!is_well(&Plan::default(), &[row], true));
+    }
+
+    #[test]
+    fn a_move_that_leaves_messages_or_misses_a_queue_is_not_well() {
+        let (whole, missing) = (Plan::default(), Plan { misses_queues: true, ..Plan::default() });
+        let (moved, left) = ([row(None)], [Row { left: 2, ..row(Some("")) }]);
+        assert!(is_well(&whole, &moved, false));
+        assert!(!is_well(&whole, &left, false));
+        assert!(!is_well(&missing, &moved, false));
+        assert!(is_well(&missing, &left, true));
     }
 }
