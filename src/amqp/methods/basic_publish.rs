@@ -180,10 +180,14 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     (mandatory, own): (bool, Option<u64>),
     published: Result<Published, Refusal>,
 ) -> Result<(), Stop> {
+    let is_returned = mandatory && matches!(published, Ok(Published::Unroutable(_)));
     let outcome = match published {
         Ok(Published::Routed) => return Ok(()),
         Ok(Published::Unroutable(message)) => {
             if mandatory {
+                // A return names no publish, and lapin takes it for that of the next confirm. So its own follows at once, and
+                // stands for no other: what is decided already is told before.
+                link.tell_confirms();
                 let returned = BasicReturn {
                     reply_code: Code::NoRoute.number(),
                     reply_text: Code::NoRoute.name().into(),
@@ -204,6 +208,9 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if let (Some(own), Some(confirms)) = (own, &mut link.channel(number)?.confirms) {
         confirms.decide(own, outcome);
         link.has_news(number);
+        if is_returned {
+            link.tell_confirms();
+        }
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Publisher confirms.
 
-use ferrymq_amqp::codec::{BasicAck, BasicNack, ChannelClose, ChannelOpen, Method};
+use ferrymq_amqp::codec::{BasicAck, BasicNack, BasicPublish, ChannelClose, ChannelOpen, Method};
 use ferrymq_core::{Confirmation, QueueName};
 use ferrymq_testkit::FakeBroker;
 
@@ -32,6 +32,24 @@ async fn confirms_that_come_together_are_told_in_one_word() {
     }
     broker.release_confirms(stored(|_| true));
     assert_eq!(client.method(1).await, ack(90, true));
+}
+
+#[tokio::test]
+async fn a_return_is_followed_at_once_by_a_confirm_of_its_own() {
+    let mut client = Client::with_channel(&FakeBroker::new()).await;
+    client.confirm(1).await;
+    // The broker reads all of them at a time.
+    for mandatory in [false, false, true, true, false] {
+        let publish = BasicPublish { routing_key: "nowhere".into(), mandatory, ..Default::default() };
+        client.publish_as(1, publish, &[], b"m").await;
+    }
+    assert_eq!(client.method(1).await, ack(2, true));
+    for tag in [3, 4] {
+        assert!(matches!(client.method(1).await, Method::BasicReturn(_)));
+        client.content(1).await;
+        assert_eq!(client.method(1).await, ack(tag, false));
+    }
+    assert_eq!(client.method(1).await, ack(5, false));
 }
 
 #[tokio::test]
