@@ -68,6 +68,11 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
             let session = opened.session;
             let mut link = Link::new(&session, wire, opened.peer, settings, opened.events, shutdown);
             let stop = link.serve().await;
+            if matches!(stop, Stop::Exception(_)) {
+                // A program that pauses while it is blocked would stay so on its next connection. This is written together
+                // with `connection.close`, so that there is hardly time to publish between the two.
+                link.unblock();
+            }
             // The session is dropped before the client is told that all is closed.
             (link.release(), stop, frame_max)
         }

@@ -47,7 +47,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 && self.any(|channel| channel.confirms.is_some())
             {
                 told = true;
-                self.send(0, ConnectionBlocked { reason: "this broker stops; others go on".into() });
+                self.block(ConnectionBlocked { reason: "this broker stops; others go on".into() });
             }
             match timeout(QUIET, self.read()).await {
                 Ok(Err(stop)) => return stop,

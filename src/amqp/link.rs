@@ -93,6 +93,8 @@ pub(crate) struct Alarm {
     /// This one waits for memory.
     short: bool,
     told: bool,
+    /// The last that the client was sent of the two is `connection.blocked`, for an alarm or because the broker stops.
+    is_blocked: bool,
 }
 
 /// What is done on a connection once a request was answered.
@@ -431,17 +433,28 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             {
                 self.alarm.told = true;
                 let reason = reason.into();
-                if self.peer.blocked {
-                    self.send(0, ConnectionBlocked { reason });
-                }
+                self.block(ConnectionBlocked { reason });
             }
             None if self.alarm.told => {
                 self.alarm.told = false;
-                if self.peer.blocked {
-                    self.send(0, ConnectionUnblocked {});
-                }
+                self.unblock();
             }
             _ => {}
+        }
+    }
+
+    /// Tells the client to publish no more, where it understands that.
+    pub(crate) fn block(&mut self, blocked: ConnectionBlocked) {
+        if self.peer.blocked {
+            self.alarm.is_blocked = true;
+            self.send(0, blocked);
+        }
+    }
+
+    /// Takes that back, where it was told.
+    pub(crate) fn unblock(&mut self) {
+        if std::mem::take(&mut self.alarm.is_blocked) {
+            self.send(0, ConnectionUnblocked {});
         }
     }
 

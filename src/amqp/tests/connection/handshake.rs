@@ -195,6 +195,7 @@ async fn a_broker_that_stops_lets_what_is_under_way_come_to_its_end() {
     broker.until(|broker| broker.confirms_held() == 1).await;
     broker.release_confirms(|_| Some(Confirmation::Stored));
     assert_eq!(client.method(2).await, BasicAck { delivery_tag: 1, multiple: false }.into());
+    assert!(matches!(client.method(0).await, Method::ConnectionUnblocked(_)));
     assert_eq!(client.connection_closed().await.0, 320);
 }
 
@@ -246,6 +247,19 @@ async fn an_alarm_is_told_to_those_who_publish() {
         assert!(matches!(publisher.method(0).await, Method::ConnectionUnblocked(_)));
         publisher.sync(1).await;
     }
+}
+
+#[tokio::test]
+async fn who_is_blocked_by_an_alarm_is_unblocked_before_its_connection_is_closed() {
+    let broker = FakeBroker::new();
+    let mut client = Client::with_channel(&broker).await;
+    client.declare(1, "q").await;
+    broker.block("low on disk");
+    client.publish(1, "q", b"a").await;
+    assert!(matches!(client.method(0).await, Method::ConnectionBlocked(_)));
+    broker.close_all("user deleted");
+    assert!(matches!(client.method(0).await, Method::ConnectionUnblocked(_)));
+    assert_eq!(client.connection_closed().await.0, 320);
 }
 
 #[tokio::test]
