@@ -68,6 +68,10 @@ spec:
               description: What a backup is.
               nullable: true
               properties:
+                archive:
+                  description: "A fingerprint of the cluster that it was made of and of the destination that it is at. It counts for `BackupHealthy` and\n`status.backup` of its `MessageQueue` as long as both are the same; also where there is no fingerprint."
+                  nullable: true
+                  type: string
                 bytes:
                   description: Bytes of it, before they are compressed. The log that was archived before belongs to it, and is not counted.
                   format: int64

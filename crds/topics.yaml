@@ -243,12 +243,12 @@ spec:
                     - type
                   x-kubernetes-list-type: map
                 consumers:
-                  description: Consumers of its queues.
+                  description: "Consumers of its queues. Left out while `messages` is."
                   format: int32
                   nullable: true
                   type: integer
                 messages:
-                  description: Messages in its queues, handed out ones too, and in its partitions.
+                  description: Messages in its queues, handed out ones too, and in its partitions. Left out while one of them has no leader.
                   format: int64
                   nullable: true
                   type: integer
@@ -268,7 +268,7 @@ spec:
                     description: A queue of a topic, or a partition.
                     properties:
                       consumers:
-                        description: Its consumers.
+                        description: "Its consumers; 0 while it has no `leader`."
                         format: int32
                         type: integer
                       leader:
@@ -277,7 +277,7 @@ spec:
                         nullable: true
                         type: integer
                       messages:
-                        description: Its messages, handed out ones too.
+                        description: "Its messages, handed out ones too. While it has no `leader` they are not counted, and this is 0."
                         format: int64
                         type: integer
                       name:
@@ -298,7 +298,7 @@ spec:
                     description: A queue of a topic, or a partition.
                     properties:
                       consumers:
-                        description: Its consumers.
+                        description: "Its consumers; 0 while it has no `leader`."
                         format: int32
                         type: integer
                       leader:
@@ -307,7 +307,7 @@ spec:
                         nullable: true
                         type: integer
                       messages:
-                        description: Its messages, handed out ones too.
+                        description: "Its messages, handed out ones too. While it has no `leader` they are not counted, and this is 0."
                         format: int64
                         type: integer
                       name:

@@ -88,6 +88,10 @@ spec:
               description: What a backup is.
               nullable: true
               properties:
+                archive:
+                  description: "A fingerprint of the cluster that it was made of and of the destination that it is at. It counts for `BackupHealthy` and\n`status.backup` of its `MessageQueue` as long as both are the same; also where there is no fingerprint."
+                  nullable: true
+                  type: string
                 bytes:
                   description: Bytes of it, before they are compressed. The log that was archived before belongs to it, and is not counted.
                   format: int64
@@ -1366,7 +1370,7 @@ spec:
                       type: object
                   type: object
                 restoreFrom:
-                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand may be taken out once it is there."
+                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand can be taken out only once the cluster is formed."
                   nullable: true
                   properties:
                     allowPartial:
@@ -1733,7 +1737,7 @@ spec:
                       format: date-time
                       type: string
                     recoverableFrom:
-                      description: A new cluster can begin with what there was at any time since this one.
+                      description: "When the oldest one was completed. A new cluster can begin with what there was at any time since, except within a gap\nof the archive. Gaps do not move this time, and `ContinuousArchiving` tells of one only until the next backup."
                       format: date-time
                       type: string
                     verifiedTime:
@@ -1885,7 +1889,7 @@ spec:
                     - time
                   type: object
                 messages:
-                  description: Messages in all queues.
+                  description: Messages in all queues. Left out while a shard has no leader.
                   format: int64
                   nullable: true
                   type: integer
@@ -2058,6 +2062,8 @@ spec:
           x-kubernetes-validations:
             - message: "the name of a MessageQueue becomes part of the names of its pods and services: use at most 40 lower-case letters, digits and '-', beginning with a letter and ending with a letter or digit"
               rule: "self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')"
+            - message: "restoreFrom cannot be taken out before the cluster is formed, as that would begin empty; leave it in until the MessageQueue is Ready, or delete the MessageQueue and make it again to begin with something else, or with nothing"
+              rule: "!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))"
       served: true
       storage: true
       subresources:
@@ -2316,12 +2322,12 @@ spec:
                     - type
                   x-kubernetes-list-type: map
                 consumers:
-                  description: Consumers of its queues.
+                  description: "Consumers of its queues. Left out while `messages` is."
                   format: int32
                   nullable: true
                   type: integer
                 messages:
-                  description: Messages in its queues, handed out ones too, and in its partitions.
+                  description: Messages in its queues, handed out ones too, and in its partitions. Left out while one of them has no leader.
                   format: int64
                   nullable: true
                   type: integer
@@ -2341,7 +2347,7 @@ spec:
                     description: A queue of a topic, or a partition.
                     properties:
                       consumers:
-                        description: Its consumers.
+                        description: "Its consumers; 0 while it has no `leader`."
                         format: int32
                         type: integer
                       leader:
@@ -2350,7 +2356,7 @@ spec:
                         nullable: true
                         type: integer
                       messages:
-                        description: Its messages, handed out ones too.
+                        description: "Its messages, handed out ones too. While it has no `leader` they are not counted, and this is 0."
                         format: int64
                         type: integer
                       name:
@@ -2371,7 +2377,7 @@ spec:
                     description: A queue of a topic, or a partition.
                     properties:
                       consumers:
-                        description: Its consumers.
+                        description: "Its consumers; 0 while it has no `leader`."
                         format: int32
                         type: integer
                       leader:
@@ -2380,7 +2386,7 @@ spec:
                         nullable: true
                         type: integer
                       messages:
-                        description: Its messages, handed out ones too.
+                        description: "Its messages, handed out ones too. While it has no `leader` they are not counted, and this is 0."
                         format: int64
                         type: integer
                       name:

@@ -1183,7 +1183,7 @@ spec:
                       type: object
                   type: object
                 restoreFrom:
-                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand may be taken out once it is there."
+                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand can be taken out only once the cluster is formed."
                   nullable: true
                   properties:
                     allowPartial:
@@ -1550,7 +1550,7 @@ spec:
                       format: date-time
                       type: string
                     recoverableFrom:
-                      description: A new cluster can begin with what there was at any time since this one.
+                      description: "When the oldest one was completed. A new cluster can begin with what there was at any time since, except within a gap\nof the archive. Gaps do not move this time, and `ContinuousArchiving` tells of one only until the next backup."
                       format: date-time
                       type: string
                     verifiedTime:
@@ -1702,7 +1702,7 @@ spec:
                     - time
                   type: object
                 messages:
-                  description: Messages in all queues.
+                  description: Messages in all queues. Left out while a shard has no leader.
                   format: int64
                   nullable: true
                   type: integer
@@ -1875,6 +1875,8 @@ spec:
           x-kubernetes-validations:
             - message: "the name of a MessageQueue becomes part of the names of its pods and services: use at most 40 lower-case letters, digits and '-', beginning with a letter and ending with a letter or digit"
               rule: "self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')"
+            - message: "restoreFrom cannot be taken out before the cluster is formed, as that would begin empty; leave it in until the MessageQueue is Ready, or delete the MessageQueue and make it again to begin with something else, or with nothing"
+              rule: "!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))"
       served: true
       storage: true
       subresources:
