@@ -1,6 +1,7 @@
 //! The static release binary: in the image, and under the client programs' tests.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
@@ -35,6 +36,10 @@ pub(crate) fn build_in(root: &Path, target: &Path, unoptimised: &[&str]) -> anyh
     build.env("CARGO_PROFILE_RELEASE_DEBUG", "0");
     // Generic code comes out the same for many types: the linker keeps one copy.
     build.args(["--", "-C", "link-arg=-Wl,--icf=all"]);
+    // Relocations take 2 MB less so. A static program applies them itself, by the C library that it was linked with.
+    if knows_packed_relocations(&c_library()) {
+        build.args(["-C", "link-arg=-Wl,-z,pack-relative-relocs"]);
+    }
     command::run(&mut build)?;
     let binary = target.join(TARGET).join("release/ferrymq");
     let content = std::fs::read(&binary).with_context(|| format!("reading {}", binary.display()))?;
@@ -42,6 +47,17 @@ pub(crate) fn build_in(root: &Path, target: &Path, unoptimised: &[&str]) -> anyh
         bail!("{} wants a dynamic loader, which an empty image does not have", binary.display());
     }
     Ok(binary)
+}
+
+/// What this machine's C library calls itself, as `glibc 2.36`; nothing where it does not say.
+fn c_library() -> String {
+    let said = Command::new("getconf").arg("GNU_LIBC_VERSION").output();
+    said.map(|said| String::from_utf8_lossy(&said.stdout).into_owned()).unwrap_or_default()
+}
+
+fn knows_packed_relocations(c_library: &str) -> bool {
+    let minor = c_library.trim().strip_prefix("glibc 2.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
+    minor.is_some_and(|minor| minor >= 36)
 }
 
 /// Whether this ELF names an interpreter: a program header of type 3.
@@ -57,6 +73,12 @@ fn is_dynamic(elf: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn relocations_are_packed_only_for_a_c_library_that_applies_them() {
+        assert!(knows_packed_relocations("glibc 2.36\n") && knows_packed_relocations("glibc 2.41.9000"));
+        assert!(!knows_packed_relocations("glibc 2.35\n") && !knows_packed_relocations(""));
+    }
 
     #[test]
     fn a_program_that_wants_a_loader_is_told() {
