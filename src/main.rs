@@ -157,7 +157,7 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
 async fn purge(running: &ferrymq_server::Running) -> Infallible {
     let purger = Purger::default();
     loop {
-        purger.purge(running.is_memory_tight());
+        purger.purge(running.is_thrifty());
         tokio::time::sleep(PURGE_EVERY).await;
     }
 }

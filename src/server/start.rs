@@ -256,10 +256,12 @@ impl Running {
         &self.clients
     }
 
-    /// Whether the process takes more than two thirds of the memory at which publishers wait.
+    /// Whether freed memory is to go back to the system at once: the process takes more than two thirds of that at which
+    /// publishers wait, or its cluster is not formed yet. What it hashes the first password with would be used again for
+    /// the room that shards set aside, and stay resident.
     #[must_use]
-    pub fn is_memory_tight(&self) -> bool {
-        memory::used() > self.memory_high_water / 3 * 2
+    pub fn is_thrifty(&self) -> bool {
+        self.node.was_formed() != Some(true) || memory::used() > self.memory_high_water / 3 * 2
     }
 
     /// Waits until the broker cannot go on, and says why.
