@@ -41,8 +41,11 @@ async fn metrics_say_what_clients_did_and_how_the_cluster_is() {
     until("all that was confirmed is acknowledged or there", READY, accounted_for).await;
     let in_sync = async || (sum("ferrymq_shards_mirrors_out_of_sync").await == 0.0).then_some(());
     until("all mirrors are in sync", READY, in_sync).await;
-    assert_eq!(sum("ferrymq_shards_unavailable").await, 0.0);
-    assert_eq!(sum("ferrymq_catalogue_leader").await, 1.0);
+    // Five seconds after a cluster is formed, leaders are moved to where they belong.
+    let all_led = async || {
+        (sum("ferrymq_shards_unavailable").await == 0.0 && sum("ferrymq_catalogue_leader").await == 1.0).then_some(())
+    };
+    until("every shard and the catalogue have a leader", READY, all_led).await;
     assert_eq!(sum("ferrymq_serving").await, 3.0);
 
     let namespace = &world.namespace;
