@@ -47,7 +47,8 @@ fn set_delay(milliseconds: c_long) {
     unsafe { mi_option_set(PURGE_DELAY, milliseconds) };
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::{fs, hint::black_box};
 
