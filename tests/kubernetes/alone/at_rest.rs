@@ -46,7 +46,8 @@ async fn an_operator_at_rest_asks_for_less_than_one_thing_a_second() {
     let _schema = FlowSchema::new();
     until("the API server to count", READY, async || (requests() > 0).then_some(())).await;
     world.alone().await;
-    let there = at_rest(&world).await;
+    let mut there = at_rest(&world).await;
+    let disks = disks_used(&world).await;
     // Its processor time is known where it runs on this machine.
     let operator = install::operator(&world).await.into_iter().next().filter(|_| faults::possible());
     let worked = || operator.as_ref().map(faults::processor_seconds);
@@ -64,7 +65,18 @@ async fn an_operator_at_rest_asks_for_less_than_one_thing_a_second() {
         println!("measured: processor time of a reconcile that changes nothing: {each:.1} ms");
         assert!(each < 20.0, "a reconcile that changes nothing takes {each:.1} ms");
     }
-    assert_eq!(versions(&world).await, there, "at rest nothing is written");
+    let now = versions(&world).await;
+    // Volumes are folders of this machine's disk, which others write to as well: the status tells how full that is.
+    if disks_used(&world).await != disks {
+        there[0].1.clone_from(&now[0].1);
+    }
+    assert_eq!(now, there, "at rest nothing is written");
+}
+
+/// What the status says of each broker's volume, in percent.
+async fn disks_used(world: &World) -> Vec<Option<i32>> {
+    let nodes = world.cluster().await.status.map(|status| status.nodes).unwrap_or_default();
+    nodes.iter().map(|node| node.disk_used_percent).collect()
 }
 
 /// The processor time of a reconcile that finds nothing to do. Linux counts in steps of 10 ms, so it takes many to tell.
