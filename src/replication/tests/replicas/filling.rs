@@ -76,8 +76,12 @@ async fn a_snapshot_that_gets_no_further_keeps_no_segment_that_is_to_be_emptied(
         let _stalled = stalled_snapshot(&cluster).await;
         let leader = cluster.group(1);
         let entry = write_much(&leader).await;
-        leader.upkeep(u64::MAX).await.unwrap();
-        purged(&leader, entry).await;
+        for (clean_before, is_kept) in [(0, true), (u64::MAX, false)] {
+            leader.upkeep(clean_before).await.unwrap();
+            // A purge that was asked for is done before this is written.
+            say(&leader, Bytes::from_static(b"after")).await;
+            assert_eq!(leader.command(entry).is_ok(), is_kept, "segments before {clean_before} are to be emptied");
+        }
     })
     .await;
 }
