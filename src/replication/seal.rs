@@ -165,23 +165,34 @@ mod tests {
     }
 
     struct Leader {
+        disk: SimulatedDisk,
+        mirror: Arc<Mirror>,
         store: Store,
         host: Host<Large>,
         network: Network,
     }
 
     impl Leader {
-        fn open(disk: &SimulatedDisk, mirror: &Arc<Mirror>) -> Self {
+        async fn with_snapshot() -> Self {
+            let mut leader = Self::open(SimulatedDisk::new(1), Arc::default());
+            leader.host.get_snapshot_builder().await.build_snapshot().await.unwrap();
+            leader
+        }
+
+        fn open(disk: SimulatedDisk, mirror: Arc<Mirror>) -> Self {
             let options = Options { segment_bytes: 4096, ..Options::default() };
             let store = Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap();
             let log = store.log(7).unwrap();
             let host = Host::new(Arc::new(Mutex::new(Large)), log.clone(), store.snapshot(7), store.pages()).unwrap();
             let network = Network { group: 7, transport: mirror.clone(), log, outgoing: Outgoing::default() };
-            Self { store, host, network }
+            Self { disk, mirror, store, host, network }
         }
 
-        async fn write(&mut self) {
-            self.host.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        fn restarted(self) -> Self {
+            let (disk, mirror) = (self.disk.clone(), self.mirror.clone());
+            self.store.close();
+            drop(self);
+            Self::open(disk, mirror)
         }
 
         /// What openraft does again and again; whether the snapshot has arrived.
@@ -196,40 +207,34 @@ mod tests {
     /// Nothing is applied while it is fetched, which is ten times a second.
     #[tokio::test]
     async fn little_is_read_of_a_snapshot_while_its_mirror_is_cut_off() {
-        let (disk, mirror) = (SimulatedDisk::new(1), Arc::new(Mirror::default()));
-        let mut leader = Leader::open(&disk, &mirror);
-        leader.write().await;
-        mirror.is_away.store(true, Ordering::Relaxed);
+        let mut leader = Leader::with_snapshot().await;
+        leader.mirror.is_away.store(true, Ordering::Relaxed);
         for _ in 0..100 {
             assert!(!leader.attempt().await);
         }
-        assert!(disk.bytes_read(Path::new(PATH)) < STATE_BYTES / 10);
-        mirror.is_away.store(false, Ordering::Relaxed);
+        assert!(leader.disk.bytes_read(Path::new(PATH)) < STATE_BYTES / 10);
+        leader.mirror.is_away.store(false, Ordering::Relaxed);
         assert!(leader.attempt().await);
-        assert!(mirror.has_installed.load(Ordering::Relaxed));
+        assert!(leader.mirror.has_installed.load(Ordering::Relaxed));
     }
 
     #[tokio::test]
     async fn a_snapshot_that_was_damaged_since_it_was_checked_is_not_installed_and_ends_the_node() {
         // In the checksum, in the head, in the first piece and in the last one.
         for (offset, is_restarted) in [(0, false), (9, false), (1000, false), (STATE_BYTES, false), (1000, true)] {
-            let (disk, mirror) = (SimulatedDisk::new(1), Arc::new(Mirror::default()));
-            let mut leader = Leader::open(&disk, &mirror);
-            leader.write().await;
+            let mut leader = Leader::with_snapshot().await;
             if is_restarted {
-                leader.store.close();
-                drop(leader);
-                leader = Leader::open(&disk, &mirror);
+                leader = leader.restarted();
             }
             assert!(leader.attempt().await);
-            mirror.has_installed.store(false, Ordering::Relaxed);
+            leader.mirror.has_installed.store(false, Ordering::Relaxed);
 
             let failure = leader.store.failure();
-            assert!(disk.flip_bit(Path::new(PATH), offset, 1));
+            assert!(leader.disk.flip_bit(Path::new(PATH), offset, 1));
             for _ in 0..2 {
                 assert!(!leader.attempt().await);
             }
-            assert!(!mirror.has_installed.load(Ordering::Relaxed));
+            assert!(!leader.mirror.has_installed.load(Ordering::Relaxed));
             let told = failure.borrow().clone();
             assert!(told.is_some_and(|told| told.contains("7.snapshot is damaged")));
         }
