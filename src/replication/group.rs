@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_journal::DiskFile;
 use ferrymq_wire::{Reader, Write as _};
 use openraft::{
     ChangeMembers, Config, EmptyNode, Raft, RaftMetrics, ServerState, SnapshotPolicy,
@@ -673,7 +674,17 @@ impl<M: Machine> Group<M> {
             network::SNAPSHOT_STATE => {
                 let offset = from.u64("offset").map_err(text)?;
                 let last = from.u8("last").map_err(text)? == 1;
-                if let Some(vote) = self.take_incoming(vote, meta, offset, from.rest(), last).await? {
+                let part = from.rest();
+                // It is written once more as it is installed. That would wait for room which only a state makes, and no
+                // smaller one could take its place. One that is not ahead of this replica is not installed.
+                let is_installed = last && meta.last_log_id.is_some_and(|id| id.index > self.applied());
+                if is_installed && self.store.lacks_beside_last_segment(offset.saturating_add(2 * part.len() as u64)) {
+                    let file = self.incoming().place(offset, part.len())?;
+                    self.give_up_incoming(file).await?;
+                    tokio::time::sleep(FULL_RETRY).await;
+                    return Err("the disk is full: the replica is filled once its state is smaller".to_owned());
+                }
+                if let Some(vote) = self.take_incoming(vote, meta, offset, part, last).await? {
                     answer = vote;
                 }
             }
@@ -715,11 +726,7 @@ impl<M: Machine> Group<M> {
         let (file, length) = (self.incoming().place(offset, part.len())?, part.len());
         let to = file.clone();
         if let Err(error) = blocking(move || incoming::write(&*to, &part, offset)).await {
-            // On a full disk the journal needs what it takes. Whoever sends it begins again.
-            self.incoming().give_up(&file);
-            let snapshot = self.snapshot.clone();
-            blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
-            self.log.make_room().await.map_err(|error| error.to_string())?;
+            self.give_up_incoming(file).await?;
             return Err(error.to_string());
         }
         let whole = self.incoming().add(&file, length, last)?;
@@ -729,6 +736,14 @@ impl<M: Machine> Group<M> {
         let snapshot = self.snapshot.clone();
         blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
         Ok(Some(answer))
+    }
+
+    /// On a full disk the journal needs what the state in this file takes. Whoever sends it begins again.
+    async fn give_up_incoming(&self, file: Arc<dyn DiskFile>) -> Result<(), String> {
+        self.incoming().give_up(&file);
+        let snapshot = self.snapshot.clone();
+        blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
+        self.log.make_room().await.map_err(|error| error.to_string())
     }
 
     pub(crate) fn raft(&self) -> &Raft<Types, Host<M>> {
@@ -755,7 +770,8 @@ impl<M: Machine> Group<M> {
     }
 
     /// Keeps the log short and the journal small: makes a snapshot where the log has grown, or holds a segment that is
-    /// old; writes again what is needed of segments before `clean_before`. To be called a few times a second.
+    /// old, or another replica does not take the last one; writes again what is needed of segments before `clean_before`. To be
+    /// called a few times a second.
     ///
     /// Entries behind a snapshot that is on its way to another replica stay, as long as the journal and memory can spare that.
     ///
@@ -791,8 +807,11 @@ impl<M: Machine> Group<M> {
         let held_after = sent.filter(|sent| can_spare && *sent < snapshot);
         // No snapshot shortens a log that is held: one would be made at each upkeep.
         let is_long = held_after.is_none() && (holds || entries >= many);
-        if has_changed && (much || is_long) {
+        // A queue that is purged shrinks the state, and adds next to nothing to the log.
+        let is_refused = self.outgoing.wants_later_than(self.snapshot.size()) && !self.store.is_short_of_space();
+        if has_changed && (much || is_long || is_refused) {
             upkeep.snapshot_at = grown;
+            self.outgoing.count_anew();
             self.raft.trigger().snapshot().await.map_err(io::Error::other)?;
         }
         let keep = if holds { 0 } else { ENTRIES_KEPT };

@@ -183,7 +183,8 @@ impl Connection {
                 out.extend_from_slice(&chunk);
             };
             let installed = if last { snapshot.snapshot.length() } else { 0 };
-            let (theirs, _) = self.send_piece(vote, snapshot, SNAPSHOT_STATE, installed, put).await?;
+            let sent = self.send_piece(vote, snapshot, SNAPSHOT_STATE, installed, put).await;
+            let (theirs, _) = sent.inspect_err(|_| self.outgoing.failed_after(offset + chunk.len() as u64))?;
             if last || theirs != *vote {
                 return Ok(SnapshotResponse::new(theirs));
             }

@@ -13,6 +13,9 @@ use tokio::time::Instant;
 /// How long a snapshot counts after it has arrived: until openraft has heard of that, and keeps the entries by itself.
 const AFTER_ARRIVAL: Duration = Duration::from_secs(2);
 
+/// A state is sent in vain for so many times its bytes before a later one is made, so that this costs less than the attempts do.
+const TIMES_IN_VAIN: u64 = 4;
+
 /// A group's snapshots that are on their way. Clones are the same.
 #[derive(Clone, Default)]
 pub(crate) struct Outgoing(Arc<Mutex<Snapshots>>);
@@ -23,6 +26,8 @@ struct Snapshots {
     under_way: Vec<u64>,
     /// With the time until which they count.
     arrived: Vec<(u64, Instant)>,
+    /// Bytes of states that were sent and did not come to their end, since a snapshot was last asked for.
+    in_vain: u64,
 }
 
 impl Outgoing {
@@ -37,6 +42,22 @@ impl Outgoing {
         let snapshots = self.snapshots();
         let arrived = snapshots.arrived.iter().filter(|(_, until)| now < *until).map(|(last, _)| *last);
         snapshots.under_way.iter().copied().chain(arrived).filter(|last| *last >= purged).min()
+    }
+
+    /// An attempt has failed after so many bytes of its state.
+    pub(crate) fn failed_after(&self, bytes: u64) {
+        let mut snapshots = self.snapshots();
+        snapshots.in_vain = snapshots.in_vain.saturating_add(bytes);
+    }
+
+    /// Whether a snapshot of so many bytes was sent in vain for long enough. A later one may be smaller, and fit.
+    pub(crate) fn wants_later_than(&self, bytes: u64) -> bool {
+        self.snapshots().in_vain > bytes.saturating_mul(TIMES_IN_VAIN)
+    }
+
+    /// A later snapshot is asked for.
+    pub(crate) fn count_anew(&self) {
+        self.snapshots().in_vain = 0;
     }
 
     fn snapshots(&self) -> MutexGuard<'_, Snapshots> {
@@ -81,6 +102,17 @@ mod tests {
         arrives.arrived(now);
         assert_eq!(outgoing.earliest(0, now), Some(7));
         assert_eq!(outgoing.earliest(0, now + AFTER_ARRIVAL), None);
+    }
+
+    #[test]
+    fn a_later_snapshot_is_wanted_only_once_the_attempts_have_cost_more() {
+        let outgoing = Outgoing::default();
+        outgoing.failed_after(100 * TIMES_IN_VAIN);
+        assert!(!outgoing.wants_later_than(100));
+        outgoing.failed_after(1);
+        assert!(outgoing.wants_later_than(100));
+        outgoing.count_anew();
+        assert!(!outgoing.wants_later_than(0));
     }
 
     #[test]

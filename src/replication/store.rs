@@ -299,6 +299,11 @@ impl Store {
         cleaning::all_fits(live, these, passed, self.journal.left_in_segment())
     }
 
+    /// Whether the journal is in its last segment, and fewer bytes than these are free beside it.
+    pub(crate) fn lacks_beside_last_segment(&self, bytes: u64) -> bool {
+        self.journal.is_in_last_segment() && self.journal.room().is_some_and(|room| room < bytes)
+    }
+
     /// Bytes of the journal that groups need.
     fn needed_bytes(&self) -> u64 {
         let (mut bytes, mut open) = (0, Vec::new());

@@ -1,12 +1,17 @@
 //! A leader that goes on writing while a snapshot is on its way to another replica.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering};
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use ferrymq_replication::Group;
+use ferrymq_testkit::SimulatedDisk;
 use tokio::{sync::RwLockWriteGuard, task::yield_now};
 
-use super::{Cluster, Memory, in_time};
+use super::{Cluster, Memory, Wire, in_time, open_on, words_of};
 
 /// Returns when the group says that it has applied it; gives its entry.
 async fn say(group: &Group<Memory>, word: Bytes) -> u64 {
@@ -82,6 +87,40 @@ async fn a_snapshot_that_gets_no_further_keeps_no_segment_that_is_to_be_emptied(
             say(&leader, Bytes::from_static(b"after")).await;
             assert_eq!(leader.command(entry).is_ok(), is_kept, "segments before {clean_before} are to be emptied");
         }
+    })
+    .await;
+}
+
+/// As where a backlog is purged because the mirror's disk is full: that takes too few entries for another snapshot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_in_its_last_segment_gets_a_later_state_where_the_last_one_does_not_fit_twice() {
+    in_time(async {
+        let (wire, directory) = (Arc::new(Wire::default()), Path::new("/data"));
+        let (leader, _store) = open_on(Arc::new(SimulatedDisk::new(1)), 1, directory, wire.clone(), |_| ()).await;
+        leader.initialize(BTreeSet::from([1])).await.unwrap();
+        leader.leadership().wait_for(|now| now.leading).await.unwrap();
+        let unneeded = say(&leader, Bytes::from_static(b"-")).await;
+        for _ in 0..1000 {
+            say(&leader, Bytes::from_static(b"x")).await;
+        }
+        let state = leader.base().await.unwrap().state(0, 1 << 20).await.unwrap().len() as u64;
+        leader.upkeep(0).await.unwrap();
+        purged(&leader, unneeded).await;
+        for _ in 1..1000 {
+            say(&leader, Bytes::from_static(b"-")).await;
+        }
+
+        // One segment, and that state one and a half times.
+        let disk = SimulatedDisk::new(2);
+        disk.set_capacity(Some((1 << 20) + state * 3 / 2));
+        let (filled, _its_store) = open_on(Arc::new(disk), 2, directory, wire.clone(), |_| ()).await;
+        wire.groups.lock().unwrap().insert(2, filled.clone());
+        leader.reconfigure(&BTreeSet::from([1]), &BTreeSet::from([2])).await.unwrap();
+        while filled.applied() < leader.applied() {
+            leader.upkeep(0).await.unwrap();
+            yield_now().await;
+        }
+        assert_eq!(words_of(&filled), Some(vec![Bytes::from_static(b"x")]));
     })
     .await;
 }
