@@ -60,7 +60,7 @@ pub(crate) fn decode_request(from: &mut Reader) -> Result<Request, Malformed> {
 pub struct DeleteIf {
     /// There is no message in it, nor held by a consumer.
     pub empty: bool,
-    /// The leader that saw that nobody consumes, and lets nobody begin to, leads still: its term.
+    /// The leader that was asked leads still: its term. Only that one knows who consumes, and whether anybody still waits.
     pub term: Option<u64>,
 }
 

@@ -360,8 +360,13 @@ impl Consumers {
     }
 
     /// These messages are being settled. Gives those that are given back, as they were held.
-    pub(crate) fn settling(&self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Holding> {
-        self.state().holds.settling(queue, messages, settlement)
+    pub(crate) fn settling(&self, from: (u32, QueueId), messages: &[u64], settlement: Settlement) -> Vec<Holding> {
+        let mut state = self.state();
+        // They may have come since it was looked what is still held.
+        if state.holds.is_of_another_shard(from) {
+            return Vec::new();
+        }
+        state.holds.settling(from.1, messages, settlement)
     }
 
     /// A session gives back those of these messages that no other one has got since. Gives them, as they were held.
@@ -463,15 +468,15 @@ mod tests {
             assert!(consumers.took(number, 5, queue, Holding { message: 7, returns: 0 }, session));
         };
         take(3);
-        consumers.settling(queue, &[7], Settlement::Requeue);
+        consumers.settling((1, queue), &[7], Settlement::Requeue);
         take(4);
         consumers.release(queue, &[7]);
         let still_held = |session, settlement| consumers.still_held(session, (1, queue), vec![7], settlement);
         assert_eq!(still_held(4, Settlement::Requeue), Some(vec![7]));
         assert_eq!(still_held(3, Settlement::Requeue), None, "another session has it by now");
-        consumers.settling(queue, &[7], Settlement::Accept);
+        consumers.settling((1, queue), &[7], Settlement::Accept);
         consumers.release(queue, &[7]);
-        assert_eq!(still_held(4, Settlement::Accept), None);
+        assert_eq!(still_held(4, Settlement::Requeue), None);
     }
 
     #[test]
@@ -501,6 +506,7 @@ mod tests {
         let still_held = |shard, messages, settlement| consumers.still_held(3, (shard, queue), messages, settlement);
         assert_eq!(still_held(13, vec![1], Settlement::Requeue), Some(vec![1]), "the new one may be settled first");
         assert_eq!(still_held(5, vec![1, 2], Settlement::Accept), None, "they were lost");
+        assert!(consumers.settling((5, queue), &[1], Settlement::Requeue).is_empty());
     }
 
     /// Its leader took it for lost, and takes it back only as it was handed out last.
@@ -513,7 +519,7 @@ mod tests {
         assert!(!consumers.took(late, 1, queue, first, 3));
         deliver(&consumers, consumer(&consumers, queue), 1, 1);
         assert_eq!(consumers.still_held(2, (1, queue), vec![1], Settlement::Requeue), Some(vec![1]));
-        assert_eq!(consumers.settling(queue, &[1], Settlement::Requeue), [again]);
+        assert_eq!(consumers.settling((1, queue), &[1], Settlement::Requeue), [again]);
     }
 
     fn wants_to_consume(consumers: &Consumers, queue: QueueId) -> u64 {
@@ -665,7 +671,7 @@ mod tests {
         assert!(answers(2, 2) && !answers(2, 1), "that question came late");
         assert!(!answers(1, 3));
         deliver(&consumers, consumer, 1, 1);
-        let still_held = consumers.still_held(1, (1, QueueId::MIN), vec![1], Settlement::Accept);
+        let still_held = consumers.still_held(1, (1, QueueId::MIN), vec![1], Settlement::Requeue);
         assert_eq!(still_held, None, "the next leader gives it to somebody else");
     }
 

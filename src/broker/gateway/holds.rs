@@ -170,10 +170,21 @@ impl Holds {
         mut messages: Vec<u64>,
         settlement: Settlement,
     ) -> Option<Vec<u64>> {
-        let held = self.queues.get(&queue).filter(|held| held.shard == shard)?;
-        // What was taken back, and another session got since, is that one's: only that it is done is true all the same.
-        messages.retain(|message| settlement == Settlement::Accept || held.has(session, *message));
+        if self.is_of_another_shard((shard, queue)) {
+            return None;
+        }
+        // What was taken back, and another session got since, is that one's, or nobody's here by now: only that it is done is
+        // true all the same.
+        if settlement != Settlement::Accept {
+            let held = self.queues.get(&queue)?;
+            messages.retain(|message| held.has(session, *message));
+        }
         (!messages.is_empty()).then_some(messages)
+    }
+
+    /// Whether what is held of a queue came from another shard than this one: its numbers are those of other messages.
+    pub(super) fn is_of_another_shard(&self, (shard, queue): (u32, QueueId)) -> bool {
+        self.queues.get(&queue).is_some_and(|held| held.shard != shard)
     }
 
     /// Whether a consumer holds a message as it was handed out, and does not settle it.
@@ -296,6 +307,17 @@ mod tests {
         holds.hold((13, QUEUE), (1..=2).map(holding), 8, 1);
         holds.release(QUEUE, &[1, 2]);
         assert_eq!(holds.still_held(1, (13, QUEUE), vec![1, 2], Settlement::Accept), Some(vec![1, 2]));
+    }
+
+    #[test]
+    fn an_acknowledgement_counts_though_another_session_got_the_message_and_gave_it_back() {
+        let mut holds = Holds::default();
+        holds.hold((1, QUEUE), once(holding(1)), 7, 1);
+        holds.hold((1, QUEUE), once(Holding { message: 1, returns: 1 }), 8, 2);
+        holds.settling(QUEUE, &[1], Settlement::Requeue);
+        holds.release(QUEUE, &[1]);
+        assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Accept), Some(vec![1]));
+        assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Requeue), None);
     }
 
     #[test]

@@ -97,12 +97,13 @@ impl Inner {
     /// Deletes a queue in its shard, where this node leads that.
     pub(super) async fn delete_here(&self, shard: u32, queue: u64, only: Only) -> Option<Deletion> {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
-        let (term, messages) = match replica.group.machine().close(queue, only.if_unused)? {
+        let (term, messages) = match replica.group.machine().close(queue, only)? {
             Closing::InUse => return Some(Deletion::InUse),
             Closing::Begun { term, messages } => (term, messages),
         };
         let (waiter, told) = done();
-        let only_if = DeleteIf { empty: only.if_empty, term: Some(term).filter(|_| only.if_unused) };
+        // It is sent again until it is answered, also to a later leader, and long after whoever asked was refused.
+        let only_if = DeleteIf { empty: only.if_empty, term: Some(term) };
         self.put(shard, Some(waiter), |commands| commands.delete_if(queue, only_if));
         timeout(PATIENCE, told).await.ok()?.ok()?;
         // Another leader is asked again: this copy may be behind by now.
@@ -254,4 +255,40 @@ impl Inner {
 /// Whether the catalogue knows that a session is over: its node is none any more.
 fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
     catalogue.records.nodes.get(&owner.node).is_none_or(|node| node.replaced)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BytesMut;
+    use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::node::fixture::leader;
+
+    #[tokio::test]
+    async fn a_deletion_that_is_sent_again_to_a_later_leader_deletes_nothing() {
+        for if_empty in [false, true] {
+            let (node, queue, term) = leader().await;
+            let only = Only { if_empty, if_unused: false };
+            assert_eq!(node.delete_here(queue.shard, queue.id.get(), only).now_or_never(), None);
+            let (commands, _) = node.outbox(queue.shard).took_effect(&*node, node.run(), 1).unwrap();
+            let mut entry = BytesMut::new();
+            encode_request(&Request { node: 1, session: 1, sequence: 1, commands }, &mut entry);
+            let deletes_in = |term| {
+                let mut shard = ShardMachine::default();
+                shard.apply(Moment { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
+                shard.is_gone(queue.id)
+            };
+            assert_eq!((deletes_in(term), deletes_in(term + 1)), (true, false), "{only:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_paused_keeps_no_deletion_for_later() {
+        let (node, queue, term) = leader().await;
+        node.replica(queue.shard).unwrap().group.machine().pause(term);
+        assert_eq!(node.delete_here(queue.shard, queue.id.get(), Only::default()).now_or_never(), Some(None));
+        assert!(node.outbox(queue.shard).is_idle());
+    }
 }

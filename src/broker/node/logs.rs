@@ -122,8 +122,7 @@ impl Inner {
         });
         let time = self.time();
         for (queue, shard, kept) in bounded.unwrap_or_default() {
-            let Some(replica) = self.replica(shard).filter(|replica| replica.group.leadership().borrow().leading)
-            else {
+            let Some(replica) = self.replica(shard).filter(|replica| replica.takes_upkeep()) else {
                 continue;
             };
             let before = kept.age.zip(time).map(|(age, now)| now.saturating_sub(age));

@@ -36,6 +36,7 @@
 //! | `statistics.rs` | the node in figures |
 //! | `topics.rs` | topics: declaring, removing and looking at them, for the admin API |
 //! | `looked_into.rs` | what only a simulation asks |
+//! | `fixture.rs` | nodes for tests |
 
 mod archive;
 mod backups;
@@ -45,6 +46,8 @@ mod cluster_view;
 mod currency;
 mod declared_users;
 mod deletion;
+#[cfg(test)]
+mod fixture;
 mod heal;
 mod held;
 mod inherit;

@@ -261,7 +261,7 @@ impl Inner {
 
     fn settle_together(&self, shard: u32, queue: QueueId, messages: &[u64], settlement: Settlement) {
         tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, ?settlement, "settles");
-        let given_back = self.consumers().settling(queue, messages, settlement);
+        let given_back = self.consumers().settling((shard, queue), messages, settlement);
         let waiter = Waiter::Settled { queue, messages: messages.to_vec() };
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {

@@ -321,7 +321,7 @@ impl Inner {
 
     /// Where a long queue was deleted and nothing else comes, its messages are let go of all the same.
     fn clear_shards(&self) {
-        for (shard, replica) in self.all_replicas().into_iter().filter(|(_, replica)| replica.serves().is_some()) {
+        for (shard, replica) in self.all_replicas().into_iter().filter(|(_, replica)| replica.takes_upkeep()) {
             let clearing = replica.group.machine().machine().clearing();
             if let Some(queue) = clearing {
                 self.put(shard, None, |commands| commands.delete(queue));
@@ -332,7 +332,7 @@ impl Inner {
     /// Makes the queues of the shards that this node leads those that the catalogue has.
     fn match_queues(&self) {
         for (shard, replica) in self.all_replicas() {
-            if !replica.group.leadership().borrow().leading {
+            if !replica.takes_upkeep() {
                 continue;
             }
             let Ok(Some((wanted, next))) = self.catalogue(|catalogue| catalogue.wanted_in(shard)) else {
@@ -400,57 +400,14 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_journal::Options;
-    use ferrymq_replication::{DiskReader, Timing, task::time_of_day};
-    use ferrymq_testkit::SimulatedDisk;
+    use ferrymq_replication::task::time_of_day;
 
     use super::*;
     use crate::{
         catalogue::{Restoration, ShardSource, Upto},
-        data,
         link::Notice,
-        node::Settings,
+        node::fixture::{catalogue_of, leader, node},
     };
-
-    /// A node that nothing keeps up.
-    async fn node() -> Arc<Inner> {
-        let settings = Settings {
-            ordinal: 0,
-            zone: None,
-            version: "test".into(),
-            level: crate::LATEST_LEVEL,
-            directory: "/data".into(),
-            disk: Arc::new(SimulatedDisk::new(1)),
-            journal: Options { segment_bytes: 1 << 20, ..Options::default() },
-            network: Arc::new(crate::Tcp),
-            peer_address: "127.0.0.1:1{ordinal}".into(),
-            token: "secret".into(),
-            memory_used: Arc::new(|| 0),
-            memory_high_water: 1 << 20,
-            archiving: None,
-            restore_from: None,
-            timing: Timing::default(),
-        };
-        let opened = data::open_when_free(&settings).await.unwrap();
-        Inner::new(settings, opened, DiskReader::start("log-reader").unwrap())
-    }
-
-    /// Gives a node a catalogue that nobody leads.
-    async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachine>> {
-        let (machine, applied) = CatalogueMachine::new();
-        let machine = Arc::new(std::sync::Mutex::new(machine));
-        let (store, timing) = (node.store.clone(), node.settings.timing);
-        let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
-        let open = OpenCatalogue {
-            group: group.clone(),
-            applied,
-            reconfiguring: tokio::sync::Mutex::default(),
-            currency: Currency::default(),
-            since: Instant::now(),
-        };
-        assert!(node.catalogue.set(open).is_ok());
-        group
-    }
 
     /// As after a start, at which the shard was opened by a catalogue that was behind.
     #[tokio::test]
@@ -527,6 +484,18 @@ mod tests {
         record.begun = true;
         group.machine().catalogue.records.shards.insert(1, record);
         assert!(is_told());
+    }
+
+    #[tokio::test]
+    async fn upkeep_puts_nothing_into_a_shard_while_its_leader_has_paused() {
+        let (node, queue, term) = leader().await;
+        let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
+        replica.group.machine().pause(term);
+        node.match_queues();
+        assert!(outbox.is_idle());
+        replica.group.machine().resume(term);
+        node.match_queues();
+        assert!(!outbox.is_idle(), "the queue is to be made");
     }
 
     #[tokio::test]

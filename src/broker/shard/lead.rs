@@ -42,7 +42,7 @@ pub(super) struct Lead {
     unread: BTreeSet<QueueId>,
     /// The queue for which entries are being read: one at a time, in turns.
     reading: Option<QueueId>,
-    /// Queues that are deleted if nobody consumes them, and how many times that is being decided.
+    /// Queues that are deleted if nobody consumes them, or if they are empty, and how many times that is being decided.
     closing: HashMap<QueueId, u32>,
     /// Queues that are to go with their last consumer, and had none when it was looked last.
     pub(super) deserted: BTreeSet<QueueId>,
@@ -151,7 +151,6 @@ impl Lead {
                 }
                 Effect::Deleted { queue } => {
                     self.unread.remove(&queue);
-                    self.closing.remove(&queue);
                     for key in self.handouts.remove(&queue).iter().flat_map(Handout::keys) {
                         outlet.gone(key);
                     }
@@ -173,6 +172,8 @@ impl Lead {
                 touched.push(queue);
             }
         }
+        // One that was never made, or was gone already, goes without an effect.
+        self.closing.retain(|queue, _| !machine.is_gone(*queue));
         touched.sort_unstable();
         touched.dedup();
         touched

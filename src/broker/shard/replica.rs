@@ -66,6 +66,12 @@ impl Replica {
         Some(self.serves.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
+    /// Whether upkeep is to put commands into the shard: this replica leads, and has not paused. Without a majority the same
+    /// would be found each time, and all of it kept.
+    pub(crate) fn takes_upkeep(&self) -> bool {
+        self.serves().is_some() && !self.group.machine().is_paused()
+    }
+
     /// Pauses the hand-outs while no majority answers, and resumes them when one does. A leader that is cut off does not hear
     /// that it was replaced: what it has may have been settled elsewhere long ago.
     pub(crate) fn pause_without_majority(&self) {

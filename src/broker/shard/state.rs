@@ -18,7 +18,7 @@ use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 use super::{lead::Lead, logs::Logs};
 use crate::{
     link::{Attachment, GetReply, QueueCounts},
-    node::{OUTGROWN, QueueTotals},
+    node::{OUTGROWN, Only, QueueTotals},
 };
 
 /// Messages as they are handed out, each encoded.
@@ -197,22 +197,25 @@ impl ShardState {
         lead.deserted = deserted;
     }
 
-    /// A queue is to be deleted; where that is only if nobody consumes, nobody begins to until it was decided. `None` where
-    /// this replica does not lead, or does not know yet who consumes.
-    pub(crate) fn close(&mut self, queue: QueueId, if_unused: bool) -> Option<Closing> {
-        let lead = self.lead.as_mut()?;
+    /// A queue is to be deleted; where that has a condition, nobody begins to consume until it was decided. `None` where
+    /// this replica does not lead, has paused, or does not know yet who consumes.
+    pub(crate) fn close(&mut self, queue: QueueId, only: Only) -> Option<Closing> {
+        let lead = self.lead.as_mut().filter(|lead| !lead.is_paused)?;
         let handout = lead.handouts.get(&queue);
         let messages = self.machine.queue(queue).map_or(0, |stored| match handout {
             Some(handout) => handout.ready(stored),
             None => stored.len(),
         });
-        if if_unused {
+        if only.if_unused {
             if !lead.awaited.is_empty() || !lead.unheard.is_empty() {
                 return None;
             }
             if handout.is_some_and(|handout| handout.consumers() > 0) {
                 return Some(Closing::InUse);
             }
+        }
+        // Each that leaves the queue there in this term is counted off, and does not say which condition it had.
+        if only.if_unused || only.if_empty {
             lead.close(queue);
         }
         Some(Closing::Begun { term: lead.term, messages })
@@ -505,6 +508,7 @@ mod tests {
     use crate::link::{Claimed, Claims};
 
     const QUEUE: QueueId = QueueId::MIN;
+    const IF_UNUSED: Only = Only { if_unused: true, if_empty: false };
 
     #[derive(Default)]
     struct Told {
@@ -677,7 +681,7 @@ mod tests {
         state.stop_waiting(1);
         leaves(&mut state, 7);
         assert!(told.deserted.lock().unwrap().is_empty());
-        assert!(state.close(QUEUE, true).is_none());
+        assert!(state.close(QUEUE, IF_UNUSED).is_none());
         assert!(state.nodes().eq([2, 3]), "one that is out of reach is given up");
         state.attach(2, &attachment(8)).unwrap();
         state.claim(3, 1, Claims::default());
@@ -687,12 +691,28 @@ mod tests {
     }
 
     #[test]
+    fn nobody_begins_to_consume_until_every_deletion_with_a_condition_is_decided() {
+        let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1)]]);
+        state.lead(1, BTreeSet::new());
+        for if_unused in [false, true] {
+            assert!(state.close(QUEUE, Only { if_unused, if_empty: true }).is_some());
+        }
+        for index in [2, 3] {
+            assert_eq!(state.attach(2, &attachment(7)), None);
+            apply(&mut state, index, |commands| commands.delete_if(QUEUE, DeleteIf { empty: true, term: Some(1) }));
+        }
+        assert_eq!(state.attach(2, &attachment(7)), Some(true));
+    }
+
+    #[test]
     fn a_queue_that_a_leader_has_not_heard_of_is_not_taken_for_deleted() {
         let mut state = ShardState::new(1, Arc::new(Told::default()), None);
         state.lead(1, BTreeSet::new());
         assert_eq!(state.left_in(QUEUE, 1), None);
+        assert!(state.close(QUEUE, IF_UNUSED).is_some());
         apply(&mut state, 1, |commands| commands.delete_if(QUEUE, DeleteIf { empty: true, term: None }));
         assert_eq!(state.left_in(QUEUE, 1), Some(None));
+        assert!(state.count(&[QUEUE.get()]).is_some(), "it is decided");
     }
 
     #[test]
@@ -703,10 +723,10 @@ mod tests {
         state.not_heard(BTreeSet::from([2]));
         state.claim(1, 1, Claims::default());
         assert!(state.count(&[QUEUE.get()]).is_some(), "it serves meanwhile");
-        assert!(state.close(QUEUE, true).is_none());
+        assert!(state.close(QUEUE, IF_UNUSED).is_none());
         assert!(state.nodes().eq([2]));
         state.node_gone(2);
-        assert!(matches!(state.close(QUEUE, true), Some(Closing::Begun { .. })));
+        assert!(matches!(state.close(QUEUE, IF_UNUSED), Some(Closing::Begun { .. })));
     }
 
     #[test]
@@ -732,9 +752,9 @@ mod tests {
         state.find_deserted();
         state.claim_some(2, 1, Vec::new());
         state.find_deserted();
-        assert!(state.close(QUEUE, true).is_none(), "it has begun to tell");
+        assert!(state.close(QUEUE, IF_UNUSED).is_none(), "it has begun to tell");
         state.find_deserted();
-        assert!(matches!(state.close(QUEUE, true), Some(Closing::Begun { .. })));
+        assert!(matches!(state.close(QUEUE, IF_UNUSED), Some(Closing::Begun { .. })));
     }
 
     #[test]

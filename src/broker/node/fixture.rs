@@ -1,0 +1,80 @@
+//! Nodes for tests, in which nothing happens by itself.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use ferrymq_journal::Options;
+use ferrymq_replication::{DiskReader, Group, Timing};
+use ferrymq_testkit::SimulatedDisk;
+use tokio::time::{Instant, timeout};
+
+use super::{Inner, QueuePlace, Settings, currency::Currency, inner::OpenCatalogue};
+use crate::{
+    catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord},
+    data,
+    identity::Membership,
+};
+
+/// A node that nothing keeps up.
+pub(super) async fn node() -> Arc<Inner> {
+    let settings = Settings {
+        ordinal: 0,
+        zone: None,
+        version: "test".into(),
+        level: crate::LATEST_LEVEL,
+        directory: "/data".into(),
+        disk: Arc::new(SimulatedDisk::new(1)),
+        journal: Options { segment_bytes: 1 << 20, ..Options::default() },
+        network: Arc::new(crate::Tcp),
+        peer_address: "127.0.0.1:1{ordinal}".into(),
+        token: "secret".into(),
+        memory_used: Arc::new(|| 0),
+        memory_high_water: 1 << 20,
+        archiving: None,
+        restore_from: None,
+        timing: Timing::default(),
+    };
+    let opened = data::open_when_free(&settings).await.unwrap();
+    Inner::new(settings, opened, DiskReader::start("log-reader").unwrap())
+}
+
+/// Gives a node a catalogue that nobody leads.
+pub(super) async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachine>> {
+    let (machine, applied) = CatalogueMachine::new();
+    let machine = Arc::new(std::sync::Mutex::new(machine));
+    let (store, timing) = (node.store.clone(), node.settings.timing);
+    let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+    let open = OpenCatalogue {
+        group: group.clone(),
+        applied,
+        reconfiguring: tokio::sync::Mutex::default(),
+        currency: Currency::default(),
+        since: Instant::now(),
+    };
+    assert!(node.catalogue.set(open).is_ok());
+    group
+}
+
+/// A node, a queue that its catalogue has, and the term in which it leads the shard of that. The shard is not noted to have
+/// begun: what is put into it stays in the outbox.
+pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
+    let node = node().await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    let group = catalogue_of(&node).await;
+    let own = NodeRecord { ordinal: 0, uuid: "u".into(), zone: None, version: String::new(), run: 1, replaced: false };
+    let form = Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes: vec![own], users: Vec::new() };
+    group.machine().catalogue.apply(form);
+    group.machine().catalogue.apply(Command::DeclareQueue {
+        virtual_host: "/".into(),
+        name: "q".into(),
+        durable: true,
+        auto_delete: false,
+        exclusive: None,
+        mirrors: None,
+    });
+    let queue = node.catalogue(|catalogue| QueuePlace::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap();
+    let mut changes = node.leaders.changes();
+    node.open_replica(queue.shard, Some(BTreeSet::from([1]))).await.unwrap();
+    timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
+    let term = node.replica(queue.shard).unwrap().serves().unwrap();
+    (node, queue, term)
+}
