@@ -1,7 +1,8 @@
-//! A client's session: the port that front ends call. How queues are declared is in `session/declaring.rs`; what
-//! publishes keep while they wait, in `session/lists.rs`.
+//! A client's session: the port that front ends call. How queues are declared is in `session/declaring.rs`, and
+//! exchanges in `session/exchanges.rs`; what publishes keep while they wait, in `session/lists.rs`.
 
 mod declaring;
+mod exchanges;
 mod lists;
 
 use std::{
@@ -20,10 +21,10 @@ use ferrymq_core::{
 use ferrymq_queue::{QueueId, decode_message};
 use tokio::sync::{Semaphore, oneshot};
 
-use self::lists::Lists;
+use self::{exchanges::Promised, lists::Lists};
 use crate::{
     access::Access,
-    catalogue::{Answer, BindingRecord, Command, ExchangeRecord, Owner, QueueRecord, Retention, Routed},
+    catalogue::{Answer, BindingRecord, Command, Owner, QueueRecord, Retention, Routed},
     counters::Count,
     gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
     link::QueueCounts,
@@ -48,6 +49,7 @@ pub struct Session {
     publisher: Arc<Publisher>,
     lists: Lists,
     logs: LogConsumers,
+    promised: Promised,
     /// Whose turn it is among the partitions of a topic, for messages without a key.
     turn: AtomicU32,
     /// How many times more was heard from the client, where that is said.
@@ -72,8 +74,9 @@ impl Session {
         let turn = AtomicU32::new(number as u32);
         let memory = node.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
+        let (lists, promised) = (Lists::new(), Promised::default());
         let session =
-            Self { node, number, host, access, memory, publisher, lists: Lists::new(), logs, turn, heard, learnt };
+            Self { node, number, host, access, memory, publisher, lists, logs, promised, turn, heard, learnt };
         if !session.access.is_valid(&session.node) {
             // It went after it was looked up, and before the session could be told.
             let user = &identity.user;
@@ -376,28 +379,7 @@ impl SessionPort for Session {
     }
 
     async fn declare_exchange(&self, exchange: ExchangeDeclaration) -> Result<(), Refusal> {
-        let record = ExchangeRecord {
-            kind: exchange.kind,
-            durable: exchange.durable,
-            auto_delete: exchange.auto_delete,
-            internal: exchange.internal,
-        };
-        self.access.to_exchange(&self.node, Permission::Configure, &exchange.name)?;
-        let name = exchange.name.as_str();
-        let current = self.node.catalogue(|catalogue| catalogue.exchange(self.host.as_str(), name).copied())?;
-        if current.is_none() {
-            self.may_change_exchange(&exchange.name)?;
-        }
-        if current == Some(record) {
-            // It may have been deleted at another node just now.
-            self.node.catch_up().await?;
-            let current = self.node.catalogue(|catalogue| catalogue.exchange(self.host.as_str(), name).copied())?;
-            if current == Some(record) {
-                return Ok(());
-            }
-        }
-        let (virtual_host, name) = (self.host.to_string(), name.to_owned());
-        self.change(Command::DeclareExchange { virtual_host, name, exchange: record }).await.map(|_| ())
+        self.make_exchange(&exchange).await
     }
 
     async fn check_exchange(&self, name: &ExchangeName) -> Result<(), Refusal> {
@@ -415,6 +397,7 @@ impl SessionPort for Session {
     async fn delete_exchange(&self, name: &ExchangeName, if_unused: bool) -> Result<(), Refusal> {
         self.access.to_exchange(&self.node, Permission::Configure, name)?;
         self.may_change_exchange(name)?;
+        self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
         self.change(Command::DeleteExchange { virtual_host, name, if_unused }).await.map(|_| ())
     }
@@ -463,7 +446,7 @@ impl SessionPort for Session {
         }
         let record = self.binding(&binding);
         let _room = self.room_for(&record).await?;
-        self.change(Command::Bind { virtual_host: self.host.to_string(), binding: record }).await.map(|_| ())
+        self.bind_to(&binding.source, record).await
     }
 
     async fn unbind(&self, binding: BindingDeclaration) -> Result<(), Refusal> {

@@ -16,7 +16,19 @@ fn alone(name: &str) -> QueueDeclaration {
     QueueDeclaration { exclusive: true, ..queue(name) }
 }
 
+fn to_events(queue: &str) -> BindingDeclaration {
+    let (source, routing_key) = (ExchangeName::new("events").unwrap(), RoutingKey::new("k").unwrap());
+    BindingDeclaration { source, queue: name(queue), routing_key }
+}
+
 impl Client {
+    /// Declares an exchange that goes with its last binding.
+    async fn declare_events(&self) {
+        let (name, kind) = (ExchangeName::new("events").unwrap(), ExchangeKind::Fanout);
+        let exchange = ExchangeDeclaration { name, kind, durable: false, auto_delete: true, internal: false };
+        self.session.declare_exchange(exchange).await.unwrap();
+    }
+
     async fn messages(&self, queue: &str) -> Result<u64, Refusal> {
         self.session.check_queue(&name(queue)).await.map(|state| state.messages)
     }
@@ -276,21 +288,9 @@ async fn a_broker_that_stops_leaves_no_exclusive_queue_to_take_an_exchange_along
         let mut cluster = Cluster::of(3).await;
         let (owner, other) = (cluster.client(0).await, cluster.client(1).await);
         let source = ExchangeName::new("events").unwrap();
-        let exchange = ExchangeDeclaration {
-            name: source.clone(),
-            kind: ExchangeKind::Fanout,
-            durable: false,
-            auto_delete: true,
-            internal: false,
-        };
-        owner.session.declare_exchange(exchange).await.unwrap();
-        owner.session.declare_queue(alone("mine")).await.unwrap();
-        let routing_key = RoutingKey::new("k").unwrap();
-        owner
-            .session
-            .bind(BindingDeclaration { source: source.clone(), queue: name("mine"), routing_key })
-            .await
-            .unwrap();
+        owner.declare_events().await;
+        owner.gets("mine").await;
+        owner.session.bind(to_events("mine")).await.unwrap();
         // In the order of a server.
         cluster.node(0).hand_over().await;
         drop(owner);
@@ -317,6 +317,27 @@ async fn all_get_a_queue_who_declare_it_at_one_time_as_it_goes_with_its_last_con
             let ((), declared) = tokio::join!(last.session.cancel(consumer), futures::future::join_all(declared));
             assert!(declared.iter().all(Result::is_ok), "{declared:?}");
         }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_recovers_binds_to_the_exchange_that_it_declared_though_its_old_queue_took_that_along() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        let (before, after) = (cluster.client(0).await, cluster.client(1).await);
+        before.declare_events().await;
+        before.gets("mine").await;
+        before.session.bind(to_events("mine")).await.unwrap();
+        after.declare_events().await;
+        drop(before);
+        after.gets("mine").await;
+        after.session.bind(to_events("mine")).await.unwrap();
+        // With a binding of its own it goes as ever, however often it was declared.
+        after.declare_events().await;
+        after.session.unbind(to_events("mine")).await.unwrap();
+        let bound = after.session.bind(to_events("mine")).await;
+        assert!(matches!(bound, Err(Refusal::NotFound { .. })), "{bound:?}");
     })
     .await;
 }
