@@ -20,8 +20,10 @@ const TRIM: u8 = 8;
 const DELETE_IF: u8 = 9;
 const PASSING: u8 = 10;
 const ALL_MADE: u8 = 11;
+/// From level 3 on.
+const RENEW: u8 = 12;
 /// The last that this version knows. Whoever writes a new one asks for the cluster's level first.
-const LAST: u8 = ALL_MADE;
+const LAST: u8 = RENEW;
 
 /// Commands of one node for one shard. A node numbers its requests to a shard, so that one that is sent again after a
 /// change of leader takes effect once, and none takes effect before an earlier one.
@@ -192,6 +194,13 @@ pub enum Command {
         /// The queue.
         queue: QueueId,
     },
+    /// The queue was declared again after its last consumer was lost: it is as one that has had none.
+    Renew {
+        /// The queue.
+        queue: QueueId,
+        /// That of the leader that saw no consumer, and lets nobody begin. In another term this has no effect.
+        term: u64,
+    },
     /// Of the queues up to this number all were made that ever will be: those that are not there are gone.
     AllMade {
         /// The last of them.
@@ -241,6 +250,7 @@ impl Command {
                 Self::Delete { queue, only: DeleteIf { empty, term: Some(term).filter(|term| *term > 0) } }
             }
             PASSING => Self::Passing { queue },
+            RENEW => Self::Renew { queue, term: from.u64("term")? },
             ALL_MADE => Self::AllMade { upto: queue },
             PURGE => Self::Purge { queue, upto: from.u64("upto")?, except: Numbers::decode(from)? },
             TRIM => Self::Trim { queue, upto: from.u64("upto")? },
@@ -341,6 +351,12 @@ impl CommandWriter {
         self.head(PASSING, queue);
     }
 
+    /// The queue is as one that has had no consumer: so says the leader of a term.
+    pub fn renew(&mut self, queue: QueueId, term: u64) {
+        self.head(RENEW, queue);
+        self.out.write_u64(term);
+    }
+
     /// Of the queues up to this number all were made that ever will be.
     pub fn all_made(&mut self, upto: QueueId) {
         self.head(ALL_MADE, upto);
@@ -417,6 +433,7 @@ mod tests {
         writer.delete(queue);
         writer.delete_if(queue, DeleteIf { empty: true, term: Some(4) });
         writer.passing(queue);
+        writer.renew(queue, 6);
         writer.all_made(queue);
         let mut from = Reader::new(writer.take());
         assert_eq!(Command::decode(&mut from), Ok(Command::Create { queue }));
@@ -436,6 +453,7 @@ mod tests {
         let only = DeleteIf { empty: true, term: Some(4) };
         assert_eq!(Command::decode(&mut from), Ok(Command::Delete { queue, only }));
         assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue }));
+        assert_eq!(Command::decode(&mut from), Ok(Command::Renew { queue, term: 6 }));
         assert_eq!(Command::decode(&mut from), Ok(Command::AllMade { upto: queue }));
         assert!(from.is_empty());
     }

@@ -82,7 +82,7 @@ pub enum Effect {
         /// The queue.
         queue: QueueId,
     },
-    /// A queue was to be deleted by the leader of a term, and stays.
+    /// A queue was to be deleted or renewed by the leader of a term, and stays.
     Kept {
         /// The queue.
         queue: QueueId,
@@ -305,6 +305,12 @@ impl ShardMachine {
                 if self.queues.contains_key(&queue) {
                     self.passing.insert(queue);
                 }
+            }
+            Command::Renew { queue, term } => {
+                if term == at.term {
+                    self.passing.remove(&queue);
+                }
+                effects.happened.push(Effect::Kept { queue, term });
             }
             Command::AllMade { upto } => self.gone.all_made(upto),
             Command::Purge { queue, upto, except } => self.purge(queue, upto, &except, effects),

@@ -35,6 +35,8 @@ pub(crate) struct Catalogue {
     pub(crate) heirs: BTreeMap<u32, u32>,
     /// The last level that the cluster was raised to; 0 where it never was.
     pub(crate) level: u32,
+    /// This copy has seen a queue that is auto-delete and not exclusive. That is not saved, and no command goes by it.
+    pub(crate) wants_renewal: bool,
     /// Shards that had no leader yet since most nodes were lost, or the one that was making them of what was left: where no majority
     /// of one can come back, it goes on with what is left, as a person decided for all of them.
     pub(crate) given_up: BTreeSet<u32>,
@@ -378,6 +380,7 @@ impl Catalogue {
     }
 
     fn index_queue(&mut self, host: &str, name: &str, queue: &QueueRecord) {
+        self.wants_renewal |= queue.auto_delete && queue.exclusive.is_none();
         if let Some(id) = QueueId::new(queue.id) {
             self.names.insert(id, (host.to_owned(), name.to_owned()));
             self.exclusive.extend(queue.exclusive.map(|owner| (owner, id)));

@@ -58,6 +58,8 @@ pub(crate) enum Call {
     HasShard { shard: u32 },
     /// What became of this cluster, of which I am this node?
     WhatBecame { cluster_id: String, node: u64, uuid: String },
+    /// This queue of a shard that you lead is declared again: keep it, where its last consumer was lost. From level 3 on.
+    Renew { shard: u32, queue: u64 },
 }
 
 impl Call {
@@ -72,6 +74,7 @@ impl Call {
             Self::Get { shard, queue, .. }
             | Self::Purge { shard, queue, .. }
             | Self::FindInLog { shard, queue, .. }
+            | Self::Renew { shard, queue }
             | Self::DeleteQueue { shard, queue, .. } => (*shard, *queue),
             _ => return None,
         };

@@ -4,10 +4,12 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | levels |
 //! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
+//! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it, by one, once every broker is there and supports the next. Not so to level 2, which comes with the first command that
-//! needs it. What is new belongs to a new level, and is not written before the cluster has that:
+//! needs it, nor to level 3, which comes with the first queue that may. What is new belongs to a new level,
+//! and is not written before the cluster has that:
 //!
 //! - a command of the catalogue says its own in `Command::level`;
 //! - whoever writes anything else that is new, for a shard, a snapshot or another broker, asks [`Inner::level`];
@@ -28,7 +30,9 @@ use crate::{
 };
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 2;
+pub const LATEST_LEVEL: u32 = 3;
+/// From this level on, an auto-delete queue is renewed when it is declared again.
+pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
 const FIRST_LEVEL: u32 = 1;
 
@@ -96,10 +100,11 @@ impl Inner {
 
     /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the next.
     pub(super) async fn raise_level(&self) {
-        let known = self.catalogue(|catalogue| (catalogue.is_formed(), catalogue.level.max(FIRST_LEVEL) + 1));
-        let Ok((true, next)) = known else { return };
-        // Few clusters ever need that one, and the others keep their way back to the version before.
-        let to = if next == LEVEL_OF_REMOVAL { next + 1 } else { next };
+        let known = self.catalogue(|catalogue| (catalogue.is_formed(), catalogue.level, catalogue.wants_renewal));
+        let Ok((true, level, wants_renewal)) = known else { return };
+        // A cluster that needs neither level 2 nor 3 keeps its way back to the version before.
+        let least = if wants_renewal { LEVEL_OF_RENEWAL } else { LEVEL_OF_RENEWAL + 1 };
+        let to = least.max(level + 1);
         let leads = self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading);
         if !leads || !self.all_support(to) {
             return;

@@ -8,6 +8,7 @@
 //! | `ports.rs` | the node as the port of front ends |
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `deletion.rs` | the one way in which a queue is deleted |
+//! | `renewal.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
 //! | `currency.rs` | how this node's copy of the catalogue catches up with the cluster's |
 //! | `logs.rs` | reading logs from whichever replica, and what retention removes of them |
@@ -68,6 +69,7 @@ mod publishing;
 mod receive;
 mod reconfigure;
 mod recover;
+mod renewal;
 mod requests;
 mod restore;
 mod search;

@@ -205,6 +205,9 @@ impl Inner {
             Call::DeleteQueue { shard, queue, only } => {
                 self.delete_here(shard, queue, only).await.map_or(Reply::NotLeader, Reply::Deletion)
             }
+            Call::Renew { shard, queue } => {
+                self.renew_here(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
+            }
             Call::HasShard { shard } => {
                 let Remains { there, stuck, last, sides } = self.remains(shard);
                 Reply::Shard { there, stuck, last, sides }

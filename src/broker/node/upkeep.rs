@@ -349,6 +349,7 @@ impl Inner {
                 self.put(shard, None, |commands| commands.create(queue));
             }
             self.forget_gone(gone);
+            self.note_consumers(shard, &replica);
             // One with a higher number is newer than this node's copy of the catalogue.
             for queue in there.difference(&wanted).filter(|id| **id <= next).filter_map(|id| QueueId::new(*id)) {
                 tracing::info!(shard, queue, "a queue that the catalogue has no more is deleted");

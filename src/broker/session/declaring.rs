@@ -64,7 +64,7 @@ impl Session {
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
         let place = QueuePlace { virtual_host, name: name.to_string(), shard, id };
         if !made {
-            return self.state(name, &place).await;
+            return self.declared_again(queue, &place).await;
         }
         self.node.create_in_shard(shard, id).await?;
         Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 })
@@ -88,7 +88,7 @@ impl Session {
                 return Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 });
             }
             // Its shard knows whether it is there still, whatever this node has heard.
-            return self.state(name, place).await;
+            return self.declared_again(queue, place).await;
         }
         if current.is_none() && name.as_str().starts_with("amq.") {
             // Also one that this node has not heard of may be declared again.
@@ -99,6 +99,15 @@ impl Session {
             }
         }
         self.make_queue(name, queue).await
+    }
+
+    /// The queue that is there, for who declares it: what is published to it next does not go with a consumer that is lost.
+    async fn declared_again(&self, queue: &QueueDeclaration, place: &QueuePlace) -> Result<QueueState, Refusal> {
+        // The consumers of an exclusive one are those of this session.
+        if queue.auto_delete && !queue.exclusive {
+            self.node.renew(place).await?;
+        }
+        self.state(&queue.name, place).await
     }
 
     fn may_be_log(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {

@@ -42,7 +42,7 @@ pub(super) struct Lead {
     unread: BTreeSet<QueueId>,
     /// The queue for which entries are being read: one at a time, in turns.
     reading: Option<QueueId>,
-    /// Queues that are deleted if nobody consumes them, or if they are empty, and how many times that is being decided.
+    /// Queues that are renewed, or deleted on a condition, and how many times that is being decided.
     closing: HashMap<QueueId, u32>,
     /// Queues that are to go with their last consumer, and had none when it was looked last.
     pub(super) deserted: BTreeSet<QueueId>,

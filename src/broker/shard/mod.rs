@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state.rs` | [`ShardState`]: the replicated machine, and the hand-outs while this replica leads |
 //! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
+//! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
 //! | `lead.rs`, `bodies.rs` | what a leader knows and does not replicate; entries of the log in memory |
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
 //! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
@@ -21,4 +22,4 @@ mod state;
 pub(crate) use intake::{Answers, Intake};
 pub(crate) use logs::{LogBatch, LogRead};
 pub(crate) use replica::{OnLeader, Replica};
-pub(crate) use state::{Closing, Handed, Lost, Outlet, ShardState, Taken};
+pub(crate) use state::{Closing, Handed, Lost, Outlet, Renewal, ShardState, Taken};

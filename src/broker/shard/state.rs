@@ -1,6 +1,7 @@
 //! The replicated machine of a shard, and the hand-outs while this replica leads.
 
 mod claims;
+mod renewal;
 
 use std::{
     collections::BTreeSet,
@@ -15,6 +16,7 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
+pub(crate) use self::renewal::Renewal;
 use super::{lead::Lead, logs::Logs};
 use crate::{
     link::{Attachment, GetReply, QueueCounts},
@@ -635,6 +637,27 @@ mod tests {
         assert!(told.deserted.lock().unwrap().is_empty());
         state.find_deserted();
         assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+    }
+
+    #[test]
+    fn a_queue_is_renewed_in_one_term_and_only_where_no_consumer_is_within_reach() {
+        let told = Arc::new(Told::default());
+        let (mut state, _) = leader(&told, &[&[(QUEUE, 1)]]);
+        assert_eq!(state.renew(QUEUE, |_| true), Some(Renewal::Needless), "it has had no consumer");
+        state.attach(2, &attachment(7)).unwrap();
+        apply(&mut state, 2, |commands| commands.passing(QUEUE));
+        apply(&mut state, 3, |commands| commands.renew(QUEUE, 9));
+        assert_eq!(state.renew(QUEUE, |_| true), Some(Renewal::Needless));
+        assert_eq!(state.renew(QUEUE, |_| false), Some(Renewal::Begun { term: 1 }));
+        assert_eq!((state.attach(3, &attachment(8)), state.renew(QUEUE, |_| false)), (None, None));
+        apply(&mut state, 4, |commands| commands.renew(QUEUE, 1));
+        assert!(state.consumed_and_staying(|_| false).is_empty());
+        assert_eq!(state.consumed_and_staying(|_| true), [QUEUE], "its consumer is back");
+        state.node_gone(2);
+        state.find_deserted();
+        state.find_deserted();
+        assert!(told.deserted.lock().unwrap().is_empty());
+        assert_eq!(state.attach(3, &attachment(8)), Some(true));
     }
 
     #[test]

@@ -341,3 +341,35 @@ async fn a_client_that_recovers_binds_to_the_exchange_that_it_declared_though_it
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_that_is_declared_again_after_its_last_consumer_was_lost_stays_until_it_has_had_another() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        let consumer = cluster.client(0).await;
+        for queue in ["q", "not declared again"] {
+            consumer.session.declare_queue(temporary(queue)).await.unwrap();
+            consumer.consume(queue, 1).await;
+        }
+        cluster.until_it_has(3).await;
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+        let mut publisher = cluster.client(0).await;
+        publisher.session.declare_queue(temporary("q")).await.unwrap();
+        assert!(publisher.is_stored("q").await);
+        // The next leader knows it as well.
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+        let other = cluster.client(0).await;
+        while !other.is_gone("not declared again").await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(other.messages("q").await, Ok(1));
+        let next = other.consume("q", 1).await;
+        other.session.cancel(next).await;
+        assert!(other.is_gone("q").await);
+    })
+    .await;
+}

@@ -14,7 +14,7 @@ impl Cluster {
         self.start_as(Settings { level, ..self.settings(ordinal) }).await;
     }
 
-    async fn until_it_has(&self, level: u32) {
+    pub(super) async fn until_it_has(&self, level: u32) {
         while self.node(0).cluster().await.map(|view| view.level) != Ok(level) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -1,0 +1,48 @@
+//! What a leader says of a queue that is to go with its last consumer, and is declared again.
+
+use ferrymq_queue::{Handout, QueueId};
+use ferrymq_replication::NodeId;
+
+use super::ShardState;
+
+/// Whether a queue is to be renewed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// It has a consumer, or has had none.
+    Needless,
+    /// Nobody begins to consume it until the command for this term was applied.
+    Begun { term: u64 },
+}
+
+impl ShardState {
+    /// A queue is declared again. Consumers of nodes that are out of reach count as lost: their clients may be back elsewhere
+    /// before they are given up. `None` where this replica does not lead, has paused, or does not know yet who consumes, and
+    /// where it is being decided whether the queue stays.
+    pub(crate) fn renew(&mut self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> Option<Renewal> {
+        let lead = self.lead.as_mut().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
+        if lead.is_undecided(queue, &self.machine) {
+            return None;
+        }
+        let is_used = lead.handouts.get(&queue).is_some_and(|handout| is_consumed(handout, &reaches));
+        if is_used || !self.machine.is_passing(queue) {
+            return Some(Renewal::Needless);
+        }
+        lead.close(queue);
+        Some(Renewal::Begun { term: lead.term })
+    }
+
+    /// Queues that have a consumer within reach, and are not noted to go with their last one.
+    pub(crate) fn consumed_and_staying(&self, reaches: impl Fn(NodeId) -> bool) -> Vec<QueueId> {
+        let Some(lead) = &self.lead else { return Vec::new() };
+        let staying = lead.handouts.iter().filter(|(queue, _)| !self.machine.is_passing(**queue));
+        let consumed = staying.filter(|(_, handout)| is_consumed(handout, &reaches));
+        let mut queues: Vec<QueueId> = consumed.map(|(queue, _)| *queue).collect();
+        // A simulation is to take the same course each time.
+        queues.sort_unstable();
+        queues
+    }
+}
+
+fn is_consumed(handout: &Handout, reaches: &impl Fn(NodeId) -> bool) -> bool {
+    handout.keys().any(|key| reaches(key.node))
+}
