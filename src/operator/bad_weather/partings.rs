@@ -320,6 +320,24 @@ async fn volumes_stay_where_their_cluster_is_deleted_without_what_it_owns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_else_has_lost_its_owner_keeps_the_volumes_where_stateful_set_and_config_map_are_gone() {
+    for (are_gone, is_orphan, claim) in [(true, true, Some(0)), (true, false, None), (false, true, None)] {
+        let server = with_claim_that_goes().await;
+        if are_gone {
+            server.remove("statefulsets/orders");
+            server.remove("configmaps/orders-config");
+        }
+        if is_orphan {
+            let path = "/api/v1/namespaces/shop/secrets/orders-token";
+            let mut secret = server.object(path).unwrap();
+            secret["metadata"]["ownerReferences"] = json!([]);
+            server.keep(path, secret);
+        }
+        assert_eq!(held_after(&server, is_deleted_with("Delete")).await, (0, claim), "{are_gone}, {is_orphan}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_volume_stays_that_its_cluster_never_took_for_its_own() {
     let server = with_claim(Weather::Fine);
     server.keep_formed(|cluster| cluster["metadata"]["finalizers"] = json!([VOLUMES_FINALIZER]));

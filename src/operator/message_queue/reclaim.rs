@@ -133,11 +133,24 @@ fn asks_for_deletion(resource: &Watched<MessageQueue>) -> bool {
 }
 
 /// Deletes the StatefulSet, which would make claims again. Gives `false`, and does nothing, where the cluster is to outlive its
-/// resource: once Kubernetes has carried that out, only objects that have lost their owner tell of it. One may be missing.
+/// resource: once Kubernetes has carried that out, only objects that have lost their owner tell of it. Any may be missing.
 async fn stop_brokers(namespace: &str, cluster: &str, uid: &str, context: &Context) -> Result<bool, ReconcileError> {
     let set = (Kind::StatefulSet, names::stateful_set(cluster));
     let wanted = BTreeSet::from([set.clone(), (Kind::ConfigMap, names::config_map(cluster))]);
-    let there = dereference::objects(context, namespace, &wanted).await?;
+    let mut there = dereference::objects(context, namespace, &wanted).await?;
+    // These count only in the place of those: a Secret that was put back from a copy has no owner either.
+    if there.is_empty() {
+        let others = BTreeSet::from([
+            (Kind::ServiceAccount, names::service_account(cluster)),
+            (Kind::Secret, names::default_user_secret(cluster)),
+            (Kind::Secret, names::token_secret(cluster)),
+            (Kind::Secret, names::internal_authority(cluster)),
+            (Kind::Secret, names::internal_certificate(cluster)),
+            (Kind::Service, names::nodes_service(cluster)),
+            (Kind::Service, names::client_service(cluster)),
+        ]);
+        there = dereference::objects(context, namespace, &others).await?;
+    }
     if there.values().any(|object| controller(object).is_none_or(|owner| owner.uid != uid)) {
         return Ok(false);
     }
