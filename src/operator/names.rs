@@ -41,7 +41,7 @@ pub(crate) const VERIFY_CONTAINER: &str = "verify";
 /// On a claim: the uid of the `MessageQueue` that it goes with, if that says `Delete` when it is deleted.
 pub(crate) const GOES_WITH_ANNOTATION: &str = "ferrymq.io/goes-with";
 
-/// On a claim whose volume may be of another cluster: it does not go with its `MessageQueue`.
+/// On a claim whose volume may be of another cluster: neither it nor another one goes with its `MessageQueue`.
 pub(crate) const FOREIGN_ANNOTATION: &str = "ferrymq.io/may-be-foreign";
 
 /// The label that names a pod's cluster.

@@ -345,6 +345,35 @@ async fn a_volume_stays_that_its_cluster_never_took_for_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_volume_goes_while_the_broker_on_one_that_was_given_has_not_answered() {
+    let (before, after) = ("2026-11-22T11:00:00Z", "2026-11-22T12:00:01Z");
+    let chosen = json!({"pv.kubernetes.io/bound-by-controller": "yes"});
+    let named = json!({"volumeName": "v"});
+    let cloned = json!({"volumeName": "v", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
+    for (made, annotations, spec, stay) in [
+        (after, chosen.clone(), named.clone(), false),
+        (before, json!({}), json!({}), false),
+        (before, chosen.clone(), named.clone(), true),
+        (after, json!({}), named, true),
+        (after, chosen, cloned, true),
+    ] {
+        let server = with_claim(Weather::Fine);
+        let path = "/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-1";
+        let claim = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": spec,
+            "metadata": {
+                "name": "data-orders-1", "namespace": "shop", "uid": "d", "creationTimestamp": made,
+                "annotations": annotations,
+            },
+        });
+        server.keep(path, claim.clone());
+        held_after(&server, reclaims("Delete")).await;
+        assert_eq!(held_after(&server, is_deleted_with("Delete")).await.0, 0);
+        assert_eq!((server.has(CLAIM), server.has(path)), (stay, stay), "{claim}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn volumes_do_not_go_by_a_policy_that_only_a_watch_still_has() {
     let server = with_claim_that_goes().await;
     server.keep_formed(is_deleted_with("Delete"));

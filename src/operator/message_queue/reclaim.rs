@@ -30,6 +30,9 @@ use crate::{
 /// What Kubernetes puts on a resource that is deleted without what it owns, until it has made that nobody's.
 const ORPHAN_FINALIZER: &str = "orphan";
 
+/// What Kubernetes puts on a claim whose volume it has chosen or had made, and not on one that named its volume.
+const CHOSEN_ANNOTATION: &str = "pv.kubernetes.io/bound-by-controller";
+
 /// Takes the mark off claims that stay, and from all the owner that an earlier version gave them. This comes before all else, and
 /// also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not depend on
 /// anything. Gives what there is to say of a refusal.
@@ -108,6 +111,9 @@ pub(crate) async fn let_go(
         let they_go = asks_for_deletion(&resource) && stop_brokers(&namespace, &name, &uid, &context).await?;
         let api = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &namespace);
         let claims = dereference::claims(&context, &namespace, &name).await?;
+        // One in doubt may be of this cluster after all, and is worth little without the others.
+        let they_go =
+            they_go && !claims.values().any(|claim| is_in_doubt(claim) && claim.metadata.deletion_timestamp.is_none());
         for claim in claims.values() {
             if they_go && goes_with(claim, &uid) {
                 let state = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
@@ -180,6 +186,11 @@ fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
             || claim.owner_references().iter().any(|owner| owner.uid == uid))
 }
 
+/// Whether a claim was found to have a volume that may be of another cluster.
+fn is_in_doubt(claim: &PersistentVolumeClaim) -> bool {
+    claim.annotations().contains_key(FOREIGN_ANNOTATION)
+}
+
 /// Whether an earlier version has made a `MessageQueue` the owner of a claim, which does not go anyway.
 fn is_owned(claim: &PersistentVolumeClaim) -> bool {
     claim.metadata.deletion_timestamp.is_none() && claim.owner_references().iter().any(is_cluster)
@@ -242,10 +253,11 @@ async fn mark(
     claim: &PersistentVolumeClaim,
     context: &Context,
 ) -> Option<Trouble> {
-    let was_doubted = claim.annotations().contains_key(FOREIGN_ANNOTATION);
-    // A broker that falls silent has not said that its volume is of this cluster.
-    let is_doubted = (policy(resource) == ReclaimPolicy::Delete && some_are_foreign(resource, observed))
-        || (was_doubted && observed.node(ordinal).is_none());
+    let (was_doubted, deletes) = (is_in_doubt(claim), policy(resource) == ReclaimPolicy::Delete);
+    let is_unknown = deletes && was_given(resource, claim) && !goes_with(claim, &resource.uid().unwrap_or_default());
+    // A broker that is silent has not said that its volume is of this cluster.
+    let is_doubted = (deletes && some_are_foreign(resource, observed))
+        || ((was_doubted || is_unknown) && observed.node(ordinal).is_none());
     let uid = resource.uid().filter(|_| !is_doubted && is_to_go(resource, claim));
     let is_so = is_doubted == was_doubted && claim.annotations().get(GOES_WITH_ANNOTATION) == uid.as_ref();
     if claim.metadata.deletion_timestamp.is_some() || (is_so && !is_owned(claim)) {
@@ -274,7 +286,19 @@ fn is_to_go(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
 fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
     resource.spec.restore_from.is_some()
         && resource.status.as_ref().is_none_or(|status| status.formation.is_none())
-        && claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made < since)
+        && is_older(claim, resource)
+}
+
+/// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
+/// named by somebody.
+fn was_given(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
+    let Some(spec) = &claim.spec else { return false };
+    let was_there = is_older(claim, resource) || !claim.annotations().contains_key(CHOSEN_ANNOTATION);
+    spec.data_source.is_some() || spec.data_source_ref.is_some() || (spec.volume_name.is_some() && was_there)
+}
+
+fn is_older(claim: &PersistentVolumeClaim, resource: &MessageQueue) -> bool {
+    claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made < since)
 }
 
 #[cfg(test)]
@@ -375,6 +399,18 @@ mod tests {
                 claim.annotations_mut().remove(key);
                 claim.annotations_mut().extend(value.as_str().map(|value| (key.clone(), value.to_owned())));
             }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_volume_that_was_given_goes_with_the_cluster_once_its_broker_has_answered() {
+        let going = resource("{storage: {size: 1Gi, reclaimPolicy: Delete}}");
+        let given = json!({"metadata": {"name": "data-orders-0"}, "spec": {"volumeName": "v"}});
+        let mut claims: BTreeMap<u32, PersistentVolumeClaim> =
+            BTreeMap::from([(0, serde_json::from_value(given).unwrap())]);
+        for (said, goes) in [(None, false), (Some((0, "c")), true), (None, true)] {
+            look(&going, &mut claims, said.as_slice()).await;
+            assert_eq!(goes_with(&claims[&0], &going.uid().unwrap()), goes, "{said:?}");
         }
     }
 

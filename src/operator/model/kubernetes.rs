@@ -330,6 +330,7 @@ impl World {
         self.brokers.new_disk(&name);
         self.objects.edit(key, |claim| {
             claim["spec"]["volumeName"] = json!(name);
+            claim["metadata"]["annotations"]["pv.kubernetes.io/bound-by-controller"] = json!("yes");
             let size = claim["spec"]["resources"]["requests"]["storage"].clone();
             claim["status"] = json!({"phase": "Bound", "capacity": {"storage": size}});
         });
