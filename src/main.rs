@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use clap::{Parser, Subcommand};
 use ferrymq_allocator::{Allocator, Purger};
 use ferrymq_cli::{
@@ -133,6 +133,15 @@ fn plugin() -> ExitCode {
 
 async fn broker(config: PathBuf) -> anyhow::Result<()> {
     let configuration = ferrymq_server::read_configuration(&config)?;
+    // A copy has the token and the identity of its original, and would take that one's place at all other brokers.
+    if let Ok(namespace) = env::var("FERRYMQ_POD_NAMESPACE") {
+        ensure!(
+            configuration.is_of_namespace(&namespace),
+            "this pod is in namespace {namespace}, and is a copy of a broker at {}; it does not start, as it would disturb \
+             that cluster. Copy a cluster by a restore of its backup (spec.restoreFrom)",
+            configuration.peer_address
+        );
+    }
     let name = env::var("FERRYMQ_NODE_NAME").context("FERRYMQ_NODE_NAME is not set: it is the pod's name")?;
     let ordinal = name.rsplit('-').next().and_then(|ordinal| ordinal.parse().ok());
     let ordinal = ordinal.with_context(|| format!("FERRYMQ_NODE_NAME is '{name}', which does not end in a number"))?;

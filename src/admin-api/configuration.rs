@@ -44,6 +44,14 @@ pub struct Configuration {
     pub restore_from: Option<ArchiveConfiguration>,
 }
 
+impl Configuration {
+    /// Whether the brokers that this leads to are those of a Kubernetes namespace.
+    #[must_use]
+    pub fn is_of_namespace(&self, namespace: &str) -> bool {
+        self.peer_address.contains(&format!(".{namespace}.svc:"))
+    }
+}
+
 /// One port for clients.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

@@ -76,11 +76,9 @@ fn container(cluster: &Cluster, image: &str, pull_policy: Option<&str>) -> Conta
         command: Some(vec!["/ferrymq".to_owned()]),
         args: Some(vec!["broker".to_owned(), "--config".to_owned(), config.clone()]),
         env: Some(vec![
-            EnvVar {
-                name: "FERRYMQ_NODE_NAME".to_owned(),
-                value_from: Some(EnvVarSource { field_ref: Some(field("metadata.name")), ..EnvVarSource::default() }),
-                ..EnvVar::default()
-            },
+            of_field("FERRYMQ_NODE_NAME", "metadata.name"),
+            // All else comes along where a pod is copied into another namespace.
+            of_field("FERRYMQ_POD_NAMESPACE", "metadata.namespace"),
             EnvVar { name: "FERRYMQ_CONFIG".to_owned(), value: Some(config), ..EnvVar::default() },
         ]),
         ports: Some(ports),
@@ -134,6 +132,14 @@ fn port(name: &str, port: u16) -> ContainerPort {
 /// Something of the pod itself.
 fn field(path: &str) -> ObjectFieldSelector {
     ObjectFieldSelector { field_path: path.to_owned(), ..ObjectFieldSelector::default() }
+}
+
+fn of_field(variable: &str, path: &str) -> EnvVar {
+    EnvVar {
+        name: variable.to_owned(),
+        value_from: Some(EnvVarSource { field_ref: Some(field(path)), ..EnvVarSource::default() }),
+        ..EnvVar::default()
+    }
 }
 
 fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
@@ -253,6 +259,18 @@ mod tests {
         assert_eq!(container.allow_privilege_escalation, Some(false));
         assert_eq!(container.read_only_root_filesystem, Some(true));
         assert_eq!(container.capabilities.and_then(|set| set.drop), Some(vec!["ALL".to_owned()]));
+    }
+
+    #[test]
+    fn a_broker_can_tell_that_its_pod_was_copied_into_another_namespace() {
+        let text = "{storage: {size: 1Gi}}";
+        let variables = spec(text).containers.remove(0).env.unwrap();
+        assert!(variables.contains(&of_field("FERRYMQ_POD_NAMESPACE", "metadata.namespace")));
+        let file: ferrymq_admin_api::Configuration = serde_json::from_str(&config_map::file(&cluster(text))).unwrap();
+        assert!(file.is_of_namespace("shop"));
+        for other in ["shop-copy", "hop", "orders-nodes", "svc"] {
+            assert!(!file.is_of_namespace(other), "{other}");
+        }
     }
 
     #[test]
