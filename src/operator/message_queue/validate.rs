@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use ferrymq_api::{Cluster, GROUP, InvalidResource, MessageQueue, Reason};
-use kube::api::DynamicObject;
+use kube::{ResourceExt, api::DynamicObject};
 
 use crate::{
     message_queue::{dereference::Observed, trouble::Trouble},
+    names::CLUSTER_LABEL,
     objects::{Kind, controller},
 };
 
@@ -84,6 +85,14 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject) -> Option<O
             "{title} belongs to {} {}; delete that one, or make this MessageQueue under another name",
             owner.kind, owner.name
         )),
+        // It is not taken: labels can be anybody's, and who has put a Secret there knows what is in it.
+        None if object.labels().get(CLUSTER_LABEL).is_some_and(|name| *name == cluster.name) => {
+            Obstacle::NameTaken(format!(
+                "{title} has the labels of this MessageQueue and no owner. Where you have put it back from a copy of this \
+                 namespace, delete no Secret, as clients would get another password and authority: give the objects their \
+                 owner, as docs/troubleshooting.md says for NameTaken. Else delete it"
+            ))
+        }
         None => Obstacle::NameTaken(format!(
             "{title} is there already and was not made for this MessageQueue; delete it, or make this MessageQueue under \
              another name"
@@ -122,6 +131,13 @@ mod tests {
             assert!(matches!(withheld(kind).unwrap().as_slice(), [Obstacle::NameTaken(_)]));
         }
         assert!(matches!(withheld(Kind::StatefulSet), Err(Obstacle::NameTaken(_))));
+    }
+
+    #[test]
+    fn what_may_have_been_put_back_is_not_taken_and_nobody_is_told_just_to_delete_it() {
+        let labelled = |cluster: &str| said(json!({"name": "orders", "labels": {CLUSTER_LABEL: cluster}}));
+        assert!(matches!(labelled("orders"), Obstacle::NameTaken(why) if why.contains("delete no Secret")));
+        assert!(matches!(labelled("others"), Obstacle::NameTaken(why) if why.contains("was not made for")));
     }
 
     #[test]
