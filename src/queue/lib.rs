@@ -51,7 +51,7 @@ pub use message::{decode as decode_message, encode as encode_message};
 pub use numbers::Numbers;
 pub use opened::OpenedEntry;
 pub use partition::partition_of;
-pub use routing::Exchange;
+pub use routing::{Exchange, Match};
 pub use runs::Place;
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, Moment, ShardMachine};

@@ -2,10 +2,14 @@
 //!
 //! Patterns are matched by walking a tree of them, to all places at once that a key leads to. So what a message costs is
 //! bounded by the words of its key times the places that they lead to, whatever patterns somebody binds.
+//!
+//! The tree is copied on write: a [`Match`] keeps the one that it began with, and a binding that changes meanwhile copies the
+//! places on the way to its pattern. So neither waits for the other.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     hash::{BuildHasherDefault, Hasher},
+    sync::Arc,
 };
 
 use ferrymq_core::{ExchangeKind, MAX_NAME_BYTES};
@@ -21,7 +25,8 @@ pub struct Exchange<Q> {
     /// All of them, as they were made: queues by key.
     bindings: BTreeMap<String, BTreeSet<Q>>,
     exact: HashMap<String, BTreeSet<Q>>,
-    patterns: PatternNode<Q>,
+    /// Only a topic exchange has any.
+    patterns: Arc<PatternNode<Q>>,
     everyone: BTreeMap<Q, u32>,
 }
 
@@ -33,7 +38,7 @@ impl<Q: Copy + Ord> Exchange<Q> {
             kind,
             bindings: BTreeMap::new(),
             exact: HashMap::new(),
-            patterns: PatternNode::default(),
+            patterns: Arc::default(),
             everyone: BTreeMap::new(),
         }
     }
@@ -45,7 +50,9 @@ impl<Q: Copy + Ord> Exchange<Q> {
         }
         *self.everyone.entry(queue).or_default() += 1;
         match TopicPattern::of(key) {
-            Some(pattern) if self.kind == ExchangeKind::Topic => self.patterns.insert(&pattern.words, queue),
+            Some(pattern) if self.kind == ExchangeKind::Topic => {
+                Arc::make_mut(&mut self.patterns).insert(&pattern.words, queue);
+            }
             _ => {
                 self.exact.entry(key.to_owned()).or_default().insert(queue);
             }
@@ -70,7 +77,7 @@ impl<Q: Copy + Ord> Exchange<Q> {
         }
         match TopicPattern::of(key) {
             Some(pattern) if self.kind == ExchangeKind::Topic => {
-                self.patterns.remove(&pattern.words, queue);
+                Arc::make_mut(&mut self.patterns).remove(&pattern.words, queue);
             }
             _ => {
                 if let Some(queues) = self.exact.get_mut(key) {
@@ -92,27 +99,48 @@ impl<Q: Copy + Ord> Exchange<Q> {
     /// The same, but it gives up where the key leads to more than about so many places among the patterns. Gives whether all
     /// queues were found.
     pub fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
+        self.route_without_patterns(key, queues);
+        self.patterns.route_within(places, key, queues)
+    }
+
+    /// Begins to find the queues that a message with this key goes to. All that can take long is left to [`Match::finish`].
+    #[must_use]
+    pub fn begin_match<'a>(&self, key: &'a str) -> Match<'a, Q> {
+        let mut queues = Vec::new();
+        self.route_without_patterns(key, &mut queues);
+        Match { key, queues, patterns: Arc::clone(&self.patterns) }
+    }
+
+    fn route_without_patterns(&self, key: &str, queues: &mut Vec<Q>) {
         match self.kind {
             ExchangeKind::Fanout => queues.extend(self.everyone.keys()),
-            ExchangeKind::Direct => queues.extend(self.exact.get(key).into_iter().flatten()),
-            ExchangeKind::Topic => {
-                queues.extend(self.exact.get(key).into_iter().flatten());
-                if !self.patterns.is_empty() {
-                    if !Walk::route(&self.patterns, places, key, queues) {
-                        return false;
-                    }
-                    queues.sort_unstable();
-                    queues.dedup();
-                }
-            }
+            ExchangeKind::Direct | ExchangeKind::Topic => queues.extend(self.exact.get(key).into_iter().flatten()),
         }
-        true
     }
 
     /// Whether it has no bindings.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         self.bindings.is_empty()
+    }
+}
+
+/// A key that is being matched with the bindings that its exchange had when that began. The exchange may change meanwhile.
+#[derive(Debug)]
+pub struct Match<'a, Q> {
+    key: &'a str,
+    /// Those that were found so far.
+    queues: Vec<Q>,
+    patterns: Arc<PatternNode<Q>>,
+}
+
+impl<Q: Copy + Ord> Match<'_, Q> {
+    /// The queues that the message goes to, each once.
+    #[must_use]
+    pub fn finish(self) -> Vec<Q> {
+        let Self { key, mut queues, patterns } = self;
+        patterns.route_within(usize::MAX, key, &mut queues);
+        queues
     }
 }
 
@@ -136,14 +164,14 @@ impl TopicPattern {
 }
 
 /// Patterns as a tree, a word a level.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct PatternNode<Q> {
-    /// Boxed: a map has room for eleven from the first one on, and most have one.
-    next: BTreeMap<Box<str>, Box<PatternNode<Q>>>,
+    /// What follows each word.
+    next: BTreeMap<Box<str>, Arc<PatternNode<Q>>>,
     /// What follows `*`.
-    star: Option<Box<PatternNode<Q>>>,
+    star: Option<Arc<PatternNode<Q>>>,
     /// What follows `#`.
-    hash: Option<Box<PatternNode<Q>>>,
+    hash: Option<Arc<PatternNode<Q>>>,
     /// The queues bound by what leads here, each with the number of its patterns: `a.#.#` leads where `a.#` does.
     queues: BTreeMap<Q, u32>,
     /// Behind a `#`, the patterns that go on: how many words they end with, or 0 where another `#` follows. And how many
@@ -162,6 +190,19 @@ impl<Q: Copy + Ord> PatternNode<Q> {
         self.queues.is_empty() && self.next.is_empty() && self.star.is_none() && self.hash.is_none()
     }
 
+    /// Adds the queues whose patterns take a key, and leaves each once. Gives whether that took no more than about so many places.
+    fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
+        if self.is_empty() {
+            return true;
+        }
+        if !Walk::route(self, places, key, queues) {
+            return false;
+        }
+        queues.sort_unstable();
+        queues.dedup();
+        true
+    }
+
     fn insert(&mut self, words: &[String], queue: Q) {
         let Some((word, rest)) = words.split_first() else {
             *self.queues.entry(queue).or_default() += 1;
@@ -172,21 +213,21 @@ impl<Q: Copy + Ord> PatternNode<Q> {
             "#" => {
                 let hash = self.hash.get_or_insert_default();
                 if !rest.is_empty() {
-                    *hash.ends.entry(words_at_end(rest)).or_default() += 1;
+                    *Arc::make_mut(hash).ends.entry(words_at_end(rest)).or_default() += 1;
                 }
                 hash
             }
             _ => self.next.entry(word.as_str().into()).or_default(),
         };
-        next.insert(rest, queue);
+        Arc::make_mut(next).insert(rest, queue);
     }
 
     /// Removes a pattern, which must be there.
     fn remove(&mut self, words: &[String], queue: Q) {
         let Some((word, rest)) = words.split_first() else { return take_one(&mut self.queues, &queue) };
-        let remove_from = |place: &mut Option<Box<Self>>| {
+        let remove_from = |place: &mut Option<Arc<Self>>| {
             if let Some(next) = place {
-                next.remove(rest, queue);
+                Arc::make_mut(next).remove(rest, queue);
                 if next.is_empty() {
                     *place = None;
                 }
@@ -196,13 +237,13 @@ impl<Q: Copy + Ord> PatternNode<Q> {
             "*" => remove_from(&mut self.star),
             "#" => {
                 if let Some(hash) = self.hash.as_mut().filter(|_| !rest.is_empty()) {
-                    take_one(&mut hash.ends, &words_at_end(rest));
+                    take_one(&mut Arc::make_mut(hash).ends, &words_at_end(rest));
                 }
                 remove_from(&mut self.hash);
             }
             _ => {
                 if let Some(next) = self.next.get_mut(word.as_str()) {
-                    next.remove(rest, queue);
+                    Arc::make_mut(next).remove(rest, queue);
                     if next.is_empty() {
                         self.next.remove(word.as_str());
                     }
@@ -282,7 +323,7 @@ impl<'a, Q: Copy + Ord> Walk<'a, Q> {
 
     /// Goes where the word at this place in the key leads to.
     fn step(&mut self, place: &'a PatternNode<Q>, at: usize, behind_hash: Option<usize>, queues: &mut Vec<Q>) {
-        let next = self.words.get(at).and_then(|word| place.next.get(*word)).map(Box::as_ref);
+        let next = self.words.get(at).and_then(|word| place.next.get(*word)).map(|next| &**next);
         for next in [next, place.star.as_deref()].into_iter().flatten() {
             self.enter(next, at + 1, behind_hash, queues);
         }
@@ -410,6 +451,20 @@ mod tests {
         let mut queues = Vec::new();
         exchange.route("shop.error.disk", &mut queues);
         assert_eq!(queues, [stays]);
+    }
+
+    #[test]
+    fn bindings_change_beside_a_match_which_ends_with_those_that_it_began_with() {
+        let mut exchange = Exchange::<u8>::new(ExchangeKind::Topic);
+        for (queue, key) in [(1, "a.b"), (2, "a.*"), (3, "#.b.#"), (4, "other.*")] {
+            exchange.bind(key, queue);
+        }
+        let begun = exchange.begin_match("a.b");
+        assert!(exchange.unbind("a.b", 1) && exchange.unbind("#.b.#", 3));
+        assert!(exchange.bind("a.*", 5) && exchange.bind("#.b", 6));
+        assert!(Arc::ptr_eq(&begun.patterns.next["other"], &exchange.patterns.next["other"]), "the rest is not copied");
+        assert_eq!(exchange.begin_match("a.b").finish(), [2, 5, 6]);
+        assert_eq!(begun.finish(), [1, 2, 3]);
     }
 
     #[test]

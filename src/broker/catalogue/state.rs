@@ -7,7 +7,7 @@ use std::{
 };
 
 use ferrymq_core::ExchangeKind;
-use ferrymq_queue::{Exchange, QueueId};
+use ferrymq_queue::{Exchange, Match, QueueId};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::logs::{LogRecords, Partitions};
@@ -60,7 +60,7 @@ pub(crate) struct Catalogue {
 pub(crate) type Target = (QueueId, u32);
 
 /// The bindings of an exchange. They have a lock of their own, which is taken after the catalogue's: a message is matched with
-/// them while others use the catalogue, which waits at most for those that are being matched when a binding changes.
+/// them while others use the catalogue. That waits for this lock when a binding changes, so no costly match holds it.
 #[derive(Debug)]
 pub(crate) struct Bindings(RwLock<Exchange<Target>>);
 
@@ -83,6 +83,10 @@ impl Bindings {
         if exchange.unbind(key, (queue, from)) {
             exchange.bind(key, (queue, to));
         }
+    }
+
+    fn begin_match<'a>(&self, key: &'a str) -> Match<'a, Target> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).begin_match(key)
     }
 
     fn is_unused(&self) -> bool {
@@ -134,9 +138,11 @@ impl Queues {
         let (turn, key) = (COSTLY.acquire().await.ok()?, key.to_owned());
         let find = move || {
             let _turn = turn;
-            self.find_within(usize::MAX, &key)
+            // Only now: who waits for a turn keeps no patterns that were unbound since.
+            let bound = self.bound.as_ref().map(|bound| bound.begin_match(&key).finish());
+            self.with_one(bound.unwrap_or_default())
         };
-        spawn_blocking(find).await.ok()?
+        spawn_blocking(find).await.ok()
     }
 
     /// The same at once, unless the key leads to more than so many places among the patterns.
@@ -147,8 +153,12 @@ impl Queues {
         {
             return None;
         }
+        Some(self.with_one(queues))
+    }
+
+    fn with_one(&self, mut queues: Vec<Target>) -> Vec<Target> {
         queues.extend(self.one.filter(|one| !queues.contains(one)));
-        Some(queues)
+        queues
     }
 }
 
