@@ -3,7 +3,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use ferrymq_core::{LogDeclaration, LogPosition, Message, PropertyFormat};
+use ferrymq_core::{
+    ByteString, LogDeclaration, LogFilter, LogKey, LogPosition, Properties, PropertyFormat, RoutingKey,
+};
 
 use crate::{
     codec::{self, Table, Value},
@@ -147,20 +149,35 @@ impl Keys {
         self.wanted.iter().map(|key| (key.len() + 2 * size_of::<String>()) as u64).sum()
     }
 
-    pub(crate) fn wants(&self, message: &Message) -> bool {
-        // Properties that cannot be read have no header.
-        let header = match message.properties.format {
-            PropertyFormat::None => None,
-            PropertyFormat::Amqp091 => codec::header(&message.properties.bytes, FILTER_HEADER).ok().flatten(),
-        };
-        match header.as_ref().map(Value::as_text) {
-            Some(key) => key.is_some_and(|key| self.has(key)),
-            None => self.unfiltered || self.has(message.routing_key.as_str()),
+    pub(crate) fn into_filter(self) -> LogFilter {
+        LogFilter::new(key_of, move |key, routing_key| self.wants(key, routing_key))
+    }
+
+    fn wants(&self, key: &LogKey, routing_key: &RoutingKey) -> bool {
+        match key {
+            LogKey::Missing => self.unfiltered || self.has(routing_key.as_str()),
+            LogKey::Text(key) => self.has(key),
+            LogKey::Other => false,
         }
     }
 
     fn has(&self, key: &str) -> bool {
         self.wanted.iter().any(|wanted| wanted == key)
+    }
+}
+
+fn key_of(properties: &Properties) -> LogKey {
+    // Properties that cannot be read have no header.
+    let header = match properties.format {
+        PropertyFormat::None => None,
+        PropertyFormat::Amqp091 => codec::header(&properties.bytes, FILTER_HEADER).ok().flatten(),
+    };
+    match header {
+        None => LogKey::Missing,
+        Some(Value::LongString(key)) if key.len() <= MOST_KEY_BYTES => {
+            ByteString::try_from(key).map_or(LogKey::Other, LogKey::Text)
+        }
+        Some(_) => LogKey::Other,
     }
 }
 

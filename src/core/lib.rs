@@ -39,7 +39,7 @@ pub use event::{
     Confirmation, ConsumerId, Delivery, DeliveryId, Event, EventReceiver, EventSender, Settlement, events,
 };
 pub use identity::{Credentials, Identity, Login, LoginRefused, counted_as};
-pub use log::{LogDeclaration, LogFilter, LogPosition};
+pub use log::{LogDeclaration, LogFilter, LogKey, LogPosition};
 pub use memory::{Memory, Share, Work};
 pub use message::{Message, Properties, PropertyFormat};
 pub use name::{ExchangeName, InvalidName, MAX_NAME_BYTES, QueueName, RoutingKey, VirtualHostName};

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Message;
+use crate::{ByteString, Properties, RoutingKey};
 
 /// A log that a client wants to be there: how long and how much of it is kept. What is over either bound goes, oldest first
 /// and what was stored together at once.
@@ -31,20 +31,46 @@ pub enum LogPosition {
     Time(u64),
 }
 
+/// The key that a message's properties give it in a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LogKey {
+    /// They give none.
+    Missing,
+    /// This one.
+    Text(ByteString),
+    /// One that no consumer can name.
+    Other,
+}
+
+type Wants = dyn Fn(&LogKey, &RoutingKey) -> bool + Send + Sync;
+
 /// Which messages of a log a consumer wants; the others are passed over.
 #[derive(Clone)]
-pub struct LogFilter(Arc<dyn Fn(&Message) -> bool + Send + Sync>);
+pub struct LogFilter {
+    key_of: fn(&Properties) -> LogKey,
+    wants: Arc<Wants>,
+}
 
 impl LogFilter {
-    /// Those for which this is true.
-    pub fn new(wants: impl Fn(&Message) -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(wants))
+    /// Those for whose key and routing key `wants` is true. All filters must find the same key in the same properties: what one
+    /// has found is given to the others.
+    pub fn new(
+        key_of: fn(&Properties) -> LogKey,
+        wants: impl Fn(&LogKey, &RoutingKey) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { key_of, wants: Arc::new(wants) }
     }
 
-    /// Whether a message is wanted.
+    /// Finds the key of a message, which may take a look at all of its properties.
     #[must_use]
-    pub fn wants(&self, message: &Message) -> bool {
-        (self.0)(message)
+    pub fn key_of(&self, properties: &Properties) -> LogKey {
+        (self.key_of)(properties)
+    }
+
+    /// Whether a message with these keys is wanted.
+    #[must_use]
+    pub fn wants(&self, key: &LogKey, routing_key: &RoutingKey) -> bool {
+        (self.wants)(key, routing_key)
     }
 }
 

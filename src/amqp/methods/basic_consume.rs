@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrymq_core::{ByteString, ConsumerId, LogFilter, Refusal, Session, Subscription, Work};
+use ferrymq_core::{ByteString, ConsumerId, Refusal, Session, Subscription, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
@@ -58,7 +58,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         priority: asked.priority,
         no_ack: method.no_ack,
         position: asked.position,
-        filter: asked.filter.map(|wanted| LogFilter::new(move |message| wanted.wants(message))),
+        filter: asked.filter.map(arguments::Keys::into_filter),
     };
     channel.early = Some(Vec::new());
     let (no_ack, nowait, prefetch) = (method.no_ack, method.nowait, channel.prefetch);

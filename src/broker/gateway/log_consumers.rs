@@ -13,7 +13,7 @@ use ferrymq_core::{ConsumerId, Delivery, DeliveryId, Event, EventSender, LogFilt
 use ferrymq_queue::{QueueId, decode_message};
 use tokio::{sync::Semaphore, task::AbortHandle};
 
-use super::apart::apart;
+use super::{LogKeys, apart::apart};
 use crate::{node::Inner, shard::LogBatch};
 
 /// A log that could not be read is tried again after so long.
@@ -180,7 +180,7 @@ impl Task {
             if self.read.is_empty() {
                 let Some(node) = self.node.upgrade() else { return };
                 match node.read_log(self.new.shard, self.new.queue, self.next).await {
-                    Ok(Some(answer)) => self.keep(answer).await,
+                    Ok(Some(answer)) => self.keep(answer, &node.log_keys).await,
                     Ok(None) => {
                         let (channel, consumer) = (self.new.channel, self.new.consumer);
                         // The session may be going.
@@ -202,9 +202,10 @@ impl Task {
 
     /// Keeps what is wanted of an answer. What there is no memory for is read again when there is some: the log has it. Only
     /// who has a client that waits for it takes a turn: others would have to wait for those that read ahead of theirs.
-    async fn keep(&mut self, answer: LogBatch) {
+    async fn keep(&mut self, answer: LogBatch, keys: &LogKeys) {
         let mut next = answer.messages.last().map_or(self.next, |(number, _)| number + 1);
-        let mut wanted: Vec<_> = answer.messages.into_iter().filter(|(_, bytes)| self.wants(bytes)).collect();
+        let mut wanted: Vec<_> =
+            answer.messages.into_iter().filter(|(number, bytes)| self.wants(*number, bytes, keys)).collect();
         let all = wanted.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>();
         let (there, mut bytes) = (self.memory.taken(), all);
         if all > there && !self.memory.try_take(all - there) {
@@ -232,9 +233,10 @@ impl Task {
     }
 
     /// Whether the consumer wants a message. What cannot be read is told of where it would be sent.
-    fn wants(&self, bytes: &Bytes) -> bool {
+    fn wants(&self, number: u64, bytes: &Bytes, keys: &LogKeys) -> bool {
         let Some(filter) = &self.new.filter else { return true };
-        decode_message(bytes.clone()).is_ok_and(|message| filter.wants(&message))
+        let Ok(message) = decode_message(bytes.clone()) else { return false };
+        filter.wants(&keys.of(self.new.queue, number, &message.properties, filter), &message.routing_key)
     }
 
     /// Waits until the client has what was sent, and may have more. What was read ahead of it is forgotten where others need

@@ -1,0 +1,106 @@
+//! The keys of messages of logs, each found once for all consumers of this node that have a filter.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use crc_fast::crc32_iscsi;
+use ferrymq_core::{ByteString, LogFilter, LogKey, Properties};
+use ferrymq_queue::QueueId;
+
+/// Each consumer looks through properties of fewer bytes by itself: that costs little more than to look the key up.
+const LARGE: usize = 512;
+/// Bytes of what is remembered. Then all of it is forgotten, and what is still read is found once more.
+const MOST_BYTES: usize = 1 << 20;
+/// Bytes that a key takes beyond its text, about.
+const EACH: usize = 128;
+
+/// The keys that were last found in large properties. Thousands of consumers may read a message that has thousands of headers.
+#[derive(Debug, Default)]
+pub(crate) struct LogKeys(Mutex<Found>);
+
+#[derive(Debug, Default)]
+struct Found {
+    /// By log, number, and checksum of the properties: a shard whose volume was brought back gives its numbers again.
+    keys: HashMap<(QueueId, u64, u32), LogKey>,
+    bytes: usize,
+}
+
+impl LogKeys {
+    fn found(&self) -> MutexGuard<'_, Found> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The key of the message of a log that has this number and these properties.
+    pub(super) fn of(&self, queue: QueueId, number: u64, properties: &Properties, filter: &LogFilter) -> LogKey {
+        if properties.bytes.len() < LARGE {
+            return filter.key_of(properties);
+        }
+        let message = (queue, number, crc32_iscsi(&properties.bytes));
+        let known = self.found().keys.get(&message).cloned();
+        if let Some(key) = known {
+            return key;
+        }
+        let (key, bytes) = match filter.key_of(properties) {
+            // A copy: a part of the message would keep all of it.
+            LogKey::Text(text) => (LogKey::Text(ByteString::from(&*text)), EACH + text.len()),
+            key => (key, EACH),
+        };
+        let mut found = self.found();
+        if found.bytes + bytes > MOST_BYTES {
+            *found = Found::default();
+        }
+        found.bytes += bytes;
+        found.keys.insert(message, key.clone());
+        key
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use bytes::Bytes;
+    use ferrymq_core::PropertyFormat;
+
+    use super::*;
+
+    thread_local! {
+        static LOOKS: Cell<u32> = const { Cell::new(0) };
+    }
+
+    fn first_letter(properties: &Properties) -> LogKey {
+        LOOKS.set(LOOKS.get() + 1);
+        LogKey::Text(ByteString::try_from(properties.bytes.slice(..1)).unwrap())
+    }
+
+    fn large(letter: u8) -> Properties {
+        Properties { format: PropertyFormat::Amqp091, bytes: Bytes::from(vec![letter; LARGE]) }
+    }
+
+    /// The key as one more consumer finds it.
+    fn key(keys: &LogKeys, number: u64, properties: &Properties) -> LogKey {
+        keys.of(QueueId::MIN, number, properties, &LogFilter::new(first_letter, |_, _| false))
+    }
+
+    #[test]
+    fn large_properties_are_looked_through_once_for_all_consumers() {
+        let (keys, before) = (LogKeys::default(), LOOKS.get());
+        for _ in 0..1000 {
+            assert_eq!(key(&keys, 1, &large(b'a')), LogKey::Text("a".into()));
+        }
+        assert_eq!(LOOKS.get() - before, 1);
+        assert_eq!(key(&keys, 1, &large(b'b')), LogKey::Text("b".into()), "its number was given again");
+    }
+
+    #[test]
+    fn keys_that_are_remembered_are_bounded_and_keep_no_message() {
+        let (keys, properties) = (LogKeys::default(), large(b'a'));
+        for number in 0..2 * MOST_BYTES / EACH {
+            key(&keys, number as u64, &properties);
+        }
+        assert!(keys.found().keys.len() <= MOST_BYTES / EACH);
+        assert!(properties.bytes.is_unique());
+    }
+}
