@@ -17,8 +17,8 @@ use tokio::{
 };
 
 use super::{
-    OpenSession, Settings, clock::Clocks, currency::Currency, late::AllPutOff, leaders::Leaders, passwords::Passwords,
-    search::Search,
+    OpenSession, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads, late::AllPutOff,
+    leaders::Leaders, passwords::Passwords, search::Search,
 };
 use crate::{
     access::Access,
@@ -32,9 +32,6 @@ use crate::{
     refusal::unavailable,
     shard::Replica,
 };
-
-/// Logs that are read from other nodes at a time.
-const DISTANT_READS: usize = 256;
 
 /// The part of the memory of a node that is for what clients have under way: one of so many.
 const FOR_CLIENTS: u64 = 4;
@@ -59,8 +56,7 @@ pub(crate) struct Inner {
     pub(super) leaders: Leaders,
     pub(super) clocks: Clocks,
     pub(super) reader: DiskReader,
-    /// How many logs are read from other nodes at a time: each takes one of the requests that those answer at a time.
-    pub(super) distant_reads: Semaphore,
+    pub(super) distant_reads: DistantReads,
     outboxes: RwLock<HashMap<u32, Arc<Outbox>>>,
     backlog: Arc<Backlog>,
     consumers: Consumers,
@@ -139,7 +135,7 @@ impl Inner {
             leaders: Leaders::default(),
             clocks: Clocks::default(),
             reader,
-            distant_reads: Semaphore::new(DISTANT_READS),
+            distant_reads: DistantReads::new(),
             outboxes: RwLock::default(),
             backlog,
             consumers,

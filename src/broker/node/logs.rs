@@ -7,7 +7,7 @@ use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
 use tokio::time::timeout;
 
-use super::{Inner, QueuePlace, requests::ATTEMPT};
+use super::{Inner, QueuePlace, distant_reads::DistantRead, requests::ATTEMPT};
 use crate::{
     catalogue::Retention,
     link::{Call, Reply, encode},
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// How long a reader waits at a replica before it looks again whether that one, and the log, are still there.
-const WAIT: Duration = Duration::from_secs(2);
+pub(super) const WAIT: Duration = Duration::from_secs(2);
 /// How long an answer may take beyond that.
 const DISTANCE: Duration = Duration::from_secs(5);
 
@@ -92,10 +92,13 @@ impl Inner {
 
     async fn read_log_from(&self, node: NodeId, shard: u32, queue: QueueId, from: u64) -> Option<LogBatch> {
         let peer = self.links.peer(node)?;
-        let _one_of_few = self.distant_reads.acquire().await.ok()?;
-        let wait = u32::try_from(WAIT.as_millis()).unwrap_or(u32::MAX);
-        let call = encode(&Call::ReadLog { shard, queue: queue.get(), from, wait });
-        LogBatch::decode(peer.call(call, WAIT + DISTANCE).await.ok()?).ok()
+        let peer = &*peer;
+        let ask = move |wait: Duration| async move {
+            let wait = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+            let call = encode(&Call::ReadLog { shard, queue: queue.get(), from, wait });
+            LogBatch::decode(peer.call(call, WAIT + DISTANCE).await.ok()?).ok()
+        };
+        self.distant_reads.read(DistantRead { node, shard, queue, from }, ask).await
     }
 
     pub(super) async fn read_log_here(&self, shard: u32, queue: u64, from: u64, wait: u32) -> Result<LogBatch, String> {

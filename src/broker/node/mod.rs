@@ -12,6 +12,7 @@
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
 //! | `currency.rs` | how this node's copy of the catalogue catches up with the cluster's |
 //! | `logs.rs` | reading logs from whichever replica, and what retention removes of them |
+//! | `distant_reads.rs` | the turns of reads of logs at other nodes |
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
@@ -47,6 +48,7 @@ mod cluster_view;
 mod currency;
 mod declared_users;
 mod deletion;
+mod distant_reads;
 #[cfg(test)]
 mod fixture;
 mod heal;

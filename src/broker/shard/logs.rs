@@ -43,7 +43,7 @@ pub(crate) struct LogRead {
 }
 
 /// Messages of a log, encoded, in order; none where none came in time.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LogBatch {
     pub(crate) messages: Vec<(u64, Bytes)>,
 }

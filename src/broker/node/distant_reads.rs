@@ -1,0 +1,202 @@
+//! Reads of logs at other nodes. Each takes one of the requests that a link answers at a time, also while it waits for a
+//! message. So they are few: readers at the same place share one, and those that wait leave turns to those that need not.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use ferrymq_queue::QueueId;
+use ferrymq_replication::NodeId;
+use tokio::sync::{OnceCell, Semaphore};
+
+use super::logs::WAIT;
+use crate::shard::LogBatch;
+
+/// Reads at a time that wait where there is no message.
+const WAITING: usize = 192;
+/// Reads at a time that are answered with what there is.
+const PROMPT: usize = 64;
+/// How long a read waits that had to stand in line for that: others stand behind it.
+const SHORT_WAIT: Duration = Duration::from_millis(100);
+
+/// What is read, and where.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct DistantRead {
+    pub(super) node: NodeId,
+    pub(super) shard: u32,
+    pub(super) queue: QueueId,
+    /// From this message on.
+    pub(super) from: u64,
+}
+
+type Answer = OnceCell<Option<LogBatch>>;
+
+/// A read that is under way.
+#[derive(Default)]
+struct Shared {
+    readers: usize,
+    answer: Arc<Answer>,
+}
+
+/// The reads of a node at others.
+pub(super) struct DistantReads {
+    waiting: Semaphore,
+    prompt: Semaphore,
+    shared: Mutex<HashMap<DistantRead, Shared>>,
+}
+
+impl DistantReads {
+    pub(super) fn new() -> Self {
+        Self { waiting: Semaphore::new(WAITING), prompt: Semaphore::new(PROMPT), shared: Mutex::default() }
+    }
+
+    fn shared(&self) -> MutexGuard<'_, HashMap<DistantRead, Shared>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The answer to a read, or `None` where none comes. `ask` asks the other node, which is to wait so long for a message.
+    /// Where the reader that asks goes away, the next one of the same place asks.
+    pub(super) async fn read<A, F>(&self, read: DistantRead, ask: A) -> Option<LogBatch>
+    where
+        A: Fn(Duration) -> F,
+        F: Future<Output = Option<LogBatch>>,
+    {
+        let reader = self.join(read);
+        let answer = reader.answer.get_or_init(move || self.ask_in_turn(ask)).await;
+        answer.clone()
+    }
+
+    fn join(&self, read: DistantRead) -> Reader<'_> {
+        let mut all = self.shared();
+        let shared = all.entry(read).or_default();
+        // Who had an empty answer and asks again would get it at once and without end, while another one has yet to take it.
+        if shared.answer.initialized() {
+            shared.answer = Arc::default();
+        }
+        shared.readers += 1;
+        Reader { reads: self, read, answer: shared.answer.clone() }
+    }
+
+    async fn ask_in_turn<A, F>(&self, ask: A) -> Option<LogBatch>
+    where
+        A: Fn(Duration) -> F,
+        F: Future<Output = Option<LogBatch>>,
+    {
+        if let Ok(_turn) = self.waiting.try_acquire() {
+            return ask(WAIT).await;
+        }
+        let turn = self.prompt.acquire().await.ok()?;
+        let batch = ask(Duration::ZERO).await?;
+        if !batch.messages.is_empty() {
+            return Some(batch);
+        }
+        drop(turn);
+        let _turn = self.waiting.acquire().await.ok()?;
+        ask(SHORT_WAIT).await
+    }
+}
+
+/// One of those that share a read, which is forgotten with the last of them.
+struct Reader<'a> {
+    reads: &'a DistantReads,
+    read: DistantRead,
+    answer: Arc<Answer>,
+}
+
+impl Drop for Reader<'_> {
+    fn drop(&mut self) {
+        let mut all = self.reads.shared();
+        let Some(shared) = all.get_mut(&self.read) else { return };
+        shared.readers -= 1;
+        if shared.readers == 0 {
+            all.remove(&self.read);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use bytes::Bytes;
+    use tokio::{
+        task::JoinSet,
+        time::{Instant, sleep, sleep_until},
+    };
+
+    use super::*;
+
+    /// A node that reads at another one, where every log gets its first message at the same time.
+    struct Reading {
+        reads: DistantReads,
+        comes: Instant,
+        asked: AtomicUsize,
+    }
+
+    impl Reading {
+        fn of_what_comes_in(time: Duration) -> Arc<Self> {
+            Arc::new(Self { reads: DistantReads::new(), comes: Instant::now() + time, asked: AtomicUsize::new(0) })
+        }
+
+        async fn answer(&self, wait: Duration) -> Option<LogBatch> {
+            self.asked.fetch_add(1, Ordering::Relaxed);
+            sleep_until(self.comes.min(Instant::now() + wait)).await;
+            Some(if Instant::now() >= self.comes { message() } else { LogBatch::default() })
+        }
+
+        /// Reads a log as a consumer does, until it has a message.
+        async fn consume(self: Arc<Self>, log: u64) {
+            let this: &Self = &self;
+            let ask = move |wait: Duration| this.answer(wait);
+            while this.reads.read(start_of(log), ask).await.unwrap().messages.is_empty() {}
+        }
+    }
+
+    fn start_of(log: u64) -> DistantRead {
+        DistantRead { node: 1, shard: 1, queue: QueueId::new(log).unwrap(), from: 1 }
+    }
+
+    fn message() -> LogBatch {
+        LogBatch { messages: vec![(1, Bytes::new())] }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn consumers_at_the_end_of_one_log_share_a_read_and_all_get_what_comes_at_once() {
+        let reading = Reading::of_what_comes_in(WAIT + WAIT / 2);
+        let consumers: JoinSet<()> = (0..1000).map(|_| reading.clone().consume(1)).collect();
+        consumers.join_all().await;
+        assert!(reading.comes.elapsed() < SHORT_WAIT);
+        assert_eq!(reading.asked.load(Ordering::Relaxed), 2);
+        assert!(reading.reads.shared().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn consumers_at_the_ends_of_a_thousand_logs_hold_up_no_reader_and_take_short_turns() {
+        let reading = Reading::of_what_comes_in(2 * WAIT);
+        let consumers: JoinSet<()> = (1..=1000).map(|log| reading.clone().consume(log)).collect();
+        sleep(WAIT / 2).await;
+        let begun = Instant::now();
+        let read = reading.reads.read(start_of(1001), |_| std::future::ready(Some(message()))).await;
+        assert_eq!(read, Some(message()));
+        assert!(begun.elapsed() < SHORT_WAIT);
+        sleep_until(reading.comes - WAIT / 2).await;
+        let before = reading.asked.load(Ordering::Relaxed);
+        consumers.join_all().await;
+        assert!(reading.asked.load(Ordering::Relaxed) - before > 3000, "each has had its turn within a second");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shared_read_goes_on_without_the_consumer_that_began_it() {
+        let reading = Reading::of_what_comes_in(WAIT);
+        let first = tokio::spawn(reading.clone().consume(1));
+        sleep(WAIT / 4).await;
+        let second = tokio::spawn(reading.clone().consume(1));
+        sleep(WAIT / 4).await;
+        first.abort();
+        second.await.unwrap();
+        assert!(reading.comes.elapsed() < SHORT_WAIT);
+        assert!(reading.reads.shared().is_empty());
+    }
+}
