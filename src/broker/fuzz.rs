@@ -61,6 +61,8 @@ impl Receive for Ear {
     }
 
     fn reachable(&self, _: u64, _: bool) {}
+
+    fn connected(&self, _: u64, _: bool) {}
 }
 
 /// One connection, and never another one.

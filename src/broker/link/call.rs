@@ -60,6 +60,8 @@ pub(crate) enum Call {
     WhatBecame { cluster_id: String, node: u64, uuid: String },
     /// This queue of a shard that you lead is declared again: keep it, where its last consumer was lost. From level 3 on.
     Renew { shard: u32, queue: u64 },
+    /// With whom are you linked both ways? An earlier version refuses that.
+    Linked,
 }
 
 impl Call {
@@ -145,6 +147,8 @@ pub(crate) enum Reply {
     },
     /// You are not taken in: this cluster has a higher level than you support.
     TooOld,
+    /// With these, and I am one of them; none where I take no leadership.
+    Linked(Vec<u64>),
 }
 
 /// A consumer, as it is attached.

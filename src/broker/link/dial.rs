@@ -33,7 +33,8 @@ const PING: Duration = Duration::from_millis(500);
 const SILENCE: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 << 10;
 const LANES: usize = 3;
-const WORK: usize = 2;
+/// The lane of what is asked and told, counted from 0.
+pub(super) const WORK: usize = 2;
 
 struct Open {
     out: Outgoing,

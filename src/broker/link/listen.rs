@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::{Buf, BytesMut};
-use ferrymq_replication::task;
+use ferrymq_replication::{NodeId, task};
 use tokio::{
     io::AsyncReadExt,
     sync::{Semaphore, oneshot},
@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     Listener, Receive, Stream,
     connection::{Outgoing, write},
+    dial::WORK,
     frame::{self, Frame, Hello, Kind},
 };
 
@@ -64,6 +65,29 @@ impl Lane {
     }
 }
 
+/// A node counts as connected until this is dropped.
+struct Connected<'a, R: Receive> {
+    receiver: &'a R,
+    node: NodeId,
+}
+
+impl<'a, R: Receive> Connected<'a, R> {
+    /// None for a connection over which nothing is asked or told, or that is not kept up.
+    fn by(hello: &Hello, receiver: &'a R) -> Option<Self> {
+        if usize::from(hello.lane) != WORK + 1 {
+            return None;
+        }
+        receiver.connected(hello.node, true);
+        Some(Self { receiver, node: hello.node })
+    }
+}
+
+impl<R: Receive> Drop for Connected<'_, R> {
+    fn drop(&mut self) {
+        self.receiver.connected(self.node, false);
+    }
+}
+
 /// Takes connections until it is dropped.
 pub(crate) async fn listen<R: Receive>(mut listener: impl Listener, receiver: Arc<R>) {
     let mut connections = JoinSet::new();
@@ -105,6 +129,8 @@ async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> 
     let (out, waiting) = Outgoing::new();
     let served = async {
         let _alone = lane.read.lock().await;
+        // Dropped before the lock: the end of one connection is not told behind the beginning of the next.
+        let _connected = Connected::by(&hello, &**receiver);
         tokio::select! {
             biased;
             written = write(output, waiting) => written,
@@ -208,6 +234,8 @@ mod tests {
         }
 
         fn reachable(&self, _: u64, _: bool) {}
+
+        fn connected(&self, _: u64, _: bool) {}
     }
 
     #[tokio::test]

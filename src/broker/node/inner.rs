@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     OpenSession, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads, late::AllPutOff,
-    leaders::Leaders, passwords::Passwords, search::Search,
+    leaders::Leaders, passwords::Passwords, reach::Reach, search::Search,
 };
 use crate::{
     access::Access,
@@ -49,6 +49,7 @@ pub(crate) struct Inner {
     file: tokio::sync::Mutex<IdentityFile>,
     pub(super) identity: RwLock<Identity>,
     pub(super) links: Links,
+    pub(super) reach: Reach,
     pub(super) catalogue: OnceLock<OpenCatalogue>,
     pub(super) replicas: RwLock<HashMap<u32, Arc<Replica>>>,
     /// Shards that are not open here, and whose members have lately taken this node for one of them.
@@ -129,6 +130,7 @@ impl Inner {
             file: tokio::sync::Mutex::new(file),
             identity: RwLock::new(identity),
             links: Links::new(),
+            reach: Reach::default(),
             catalogue: OnceLock::new(),
             replicas: RwLock::default(),
             counted_in: Mutex::default(),

@@ -221,9 +221,10 @@ impl Inner {
         self.led().into_iter().for_each(|(shard, term)| self.on_leader(shard, term, node));
     }
 
-    /// Whether leadership may be handed to a node: one that is gone would leave the shard without a leader for a while.
+    /// Whether leadership may be handed to another node: one that is gone, or cannot ask for votes, would leave the shard
+    /// without a leader for a while.
     pub(super) fn takes_leadership(&self, node: NodeId) -> bool {
-        self.leaders.accepts(node) && self.links.peer(node).is_some_and(|peer| peer.is_reachable())
+        self.leaders.accepts(node) && self.is_linked(node)
     }
 
     /// A node came within reach, or went out of it.
@@ -272,7 +273,7 @@ impl Inner {
             let mut lost = BTreeSet::new();
             for (_, replica) in self.all_replicas() {
                 replica.pause_without_majority();
-                lost.extend(replica.group.machine().nodes().filter(|node| !self.reaches(*node)));
+                lost.extend(replica.group.machine().nodes().filter(|node| !self.is_within_reach(*node)));
             }
             missed.retain(|node, _| lost.contains(node));
             for node in lost {
@@ -339,13 +340,14 @@ impl Inner {
     pub(super) fn update_blocked(&self) {
         let _one_at_a_time = self.updating_blocked.lock().unwrap_or_else(PoisonError::into_inner);
         self.memory().set_process_short(self.is_over_high_water());
-        let elsewhere = self.leaders.any_alarm(|node, shortage| shortage == Shortage::Memory && self.reaches(node));
+        let elsewhere =
+            self.leaders.any_alarm(|node, shortage| shortage == Shortage::Memory && self.is_within_reach(node));
         self.memory().set_short_elsewhere(elsewhere.is_some());
         let own = self.shortage().map(|shortage| format!("low on {}", shortage.name()));
         let reason = own.or_else(|| {
             // One that was removed from the cluster may run on, and say what it likes. What was heard last of one that is out of
             // reach may have come behind the end of the link to it: nobody would take it back.
-            let (node, shortage) = self.leaders.any_alarm(|node, _| self.reaches(node))?;
+            let (node, shortage) = self.leaders.any_alarm(|node, _| self.is_within_reach(node))?;
             Some(format!("node {node} is low on {}", shortage.name()))
         });
         let before = self.blocked.send_replace(reason.clone());

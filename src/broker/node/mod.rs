@@ -16,6 +16,8 @@
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
+//! | `reach.rs` | with which nodes this one is linked both ways |
+//! | `succession.rs` | to whom leadership goes while this node runs on |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `membership.rs` | forming a cluster, and joining one |
 //! | `level.rs` | what may be written and said while brokers of two versions run |
@@ -68,6 +70,7 @@ mod phase;
 mod placement;
 mod ports;
 mod publishing;
+mod reach;
 mod receive;
 mod reconfigure;
 mod recover;
@@ -77,6 +80,7 @@ mod restore;
 mod search;
 mod start;
 mod statistics;
+mod succession;
 mod topics;
 mod upkeep;
 mod users;

@@ -87,8 +87,13 @@ impl Receive for Inner {
     }
 
     fn reachable(&self, node: NodeId, reachable: bool) {
+        self.reach.dialled(node);
         let Some(this) = self.this() else { return };
         this.on_reachable(node, reachable);
+    }
+
+    fn connected(&self, node: NodeId, connected: bool) {
+        self.reach.connected(node, connected);
     }
 }
 
@@ -214,6 +219,7 @@ impl Inner {
             }
             Call::WhatBecame { cluster_id, node, uuid } => self.what_became(&cluster_id, node, &uuid),
             Call::HasSession { run, session } => Reply::Session { open: self.has_session(run, session) },
+            Call::Linked => Reply::Linked(self.linked_to_lead()),
             Call::Report => Reply::Report { shards: self.own_report(), version: self.settings.version.clone() },
         })
     }

@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     io,
-    sync::{Arc, PoisonError, atomic::Ordering},
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
@@ -358,21 +358,6 @@ impl Inner {
             // Behind those that are made above: whatever else has a number up to this one is gone.
             if let Some(next) = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED) {
                 self.put(shard, None, |commands| commands.all_made(next));
-            }
-        }
-    }
-
-    /// Hands leadership to the nodes that are to have it.
-    async fn move_leaders(&self) {
-        let own = self.id();
-        for (shard, record) in self.shard_records() {
-            let Some(replica) = self.replica(shard) else { continue };
-            let view = replica.group.view();
-            let to = record.preferred;
-            // Until it has begun, the other one may not know whose votes to ask for.
-            let can = record.begun && view.in_sync.contains(&to) && self.takes_leadership(to);
-            if view.leadership.leading && to != own && can && self.accepts.load(Ordering::Relaxed) {
-                replica.group.transfer_leadership(to).await;
             }
         }
     }

@@ -17,14 +17,15 @@ use crate::logs::{MARK, unmarked};
 
 /// Links of one node, by TCP. All from or to the port that is told are cut.
 struct Links {
-    own: u16,
+    /// Without it, the node connects to the others also while its own port is told.
+    own: Option<u16>,
     cut: watch::Receiver<Option<u16>>,
 }
 
 impl Network for Links {
     fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
         Box::pin(async move {
-            let (own, theirs) = (Some(self.own), address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()));
+            let (own, theirs) = (self.own, address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()));
             let is_cut = move |cut: &Option<u16>| cut.is_some() && (*cut == own || *cut == theirs);
             let mut cut = self.cut.clone();
             if is_cut(&cut.borrow()) {
@@ -49,12 +50,21 @@ impl Cluster {
     async fn with_links(&mut self) -> watch::Sender<Option<u16>> {
         let (cut, links) = watch::channel(None);
         for ordinal in 0..self.nodes.len() {
-            self.stop(ordinal).await;
-            let network = Arc::new(Links { own: self.ports[ordinal], cut: links.clone() });
-            self.start_as(Settings { network, ..self.settings(ordinal) }).await;
-            self.all_serve().await;
+            self.restart_with_links(self.settings(ordinal), Some(self.ports[ordinal]), links.clone()).await;
         }
         cut
+    }
+
+    /// Starts one node again. It does not connect to the port that is sent, and to none while that is `own`.
+    pub(crate) async fn restart_with_links(
+        &mut self,
+        settings: Settings,
+        own: Option<u16>,
+        cut: watch::Receiver<Option<u16>>,
+    ) {
+        self.stop(settings.ordinal as usize).await;
+        self.start_as(Settings { network: Arc::new(Links { own, cut }), ..settings }).await;
+        self.all_serve().await;
     }
 }
 
@@ -340,7 +350,7 @@ async fn who_led_until_its_disk_hung_replaces_no_shard_that_went_to_a_new_broker
         let disks = [1, 2, 3].map(SimulatedDisk::new);
         for (ordinal, disk) in disks.iter().enumerate() {
             cluster.stop(ordinal).await;
-            let network = Arc::new(Links { own: cluster.ports[ordinal], cut: links.clone() });
+            let network = Arc::new(Links { own: Some(cluster.ports[ordinal]), cut: links.clone() });
             let disk = Arc::new(disk.clone());
             cluster.start_as(Settings { network, disk, directory: "/data".into(), ..cluster.settings(ordinal) }).await;
         }

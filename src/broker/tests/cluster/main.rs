@@ -36,6 +36,7 @@ mod levels;
 mod links;
 mod logs;
 mod nodes;
+mod one_way;
 mod outages;
 mod reads;
 mod recovering;

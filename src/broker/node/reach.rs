@@ -1,0 +1,92 @@
+//! With which nodes this one is linked both ways.
+//!
+//! Each node asks and tells over the connections that it has made itself. So a node that this one reaches may be unable to say
+//! anything: docs/decisions/0027-links-that-work-one-way.md.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use ferrymq_replication::NodeId;
+use tokio::time::Instant;
+
+use super::Inner;
+
+/// How long a node that this one reaches may take to connect in turn. After a start it has names to look up first.
+const CONNECTS_WITHIN: Duration = Duration::from_secs(5);
+
+/// The connections that other nodes make to this one.
+#[derive(Default)]
+pub(super) struct Reach(Mutex<BTreeMap<NodeId, Incoming>>);
+
+enum Incoming {
+    Open,
+    /// Since the last one ended, or since this node's own link began, whichever is later.
+    Awaited(Instant),
+}
+
+impl Reach {
+    /// The connection of a node to this one has begun, or has ended.
+    pub(super) fn connected(&self, node: NodeId, connected: bool) {
+        self.nodes().insert(node, if connected { Incoming::Open } else { Incoming::Awaited(Instant::now()) });
+    }
+
+    /// This node's own link to another one has begun, or has ended. The time for which that was away does not count against it.
+    pub(super) fn dialled(&self, node: NodeId) {
+        let mut nodes = self.nodes();
+        if !matches!(nodes.get(&node), Some(Incoming::Open)) {
+            nodes.insert(node, Incoming::Awaited(Instant::now()));
+        }
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        matches!(self.nodes().get(&node), Some(Incoming::Open))
+    }
+
+    fn is_overdue(&self, node: NodeId) -> bool {
+        matches!(self.nodes().get(&node), Some(Incoming::Awaited(since)) if since.elapsed() >= CONNECTS_WITHIN)
+    }
+
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Incoming>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Inner {
+    /// Whether this node and another one are connected to each other now. Leadership is given by this.
+    pub(super) fn is_linked(&self, node: NodeId) -> bool {
+        self.reaches(node) && self.reach.is_connected(node)
+    }
+
+    /// As [`Inner::is_linked`], but the other node has some time to connect, and this node itself counts. What a node has is taken
+    /// away by this.
+    pub(super) fn is_within_reach(&self, node: NodeId) -> bool {
+        self.reaches(node) && !self.reach.is_overdue(node)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_starts_again_has_time_to_connect_however_long_it_was_away() {
+        let reach = Reach::default();
+        reach.connected(2, true);
+        reach.connected(2, false);
+        advance(CONNECTS_WITHIN * 10).await;
+        reach.dialled(2);
+        advance(CONNECTS_WITHIN / 2).await;
+        assert!(!reach.is_connected(2) && !reach.is_overdue(2));
+        advance(CONNECTS_WITHIN / 2).await;
+        assert!(reach.is_overdue(2));
+        reach.connected(2, true);
+        reach.dialled(2);
+        advance(CONNECTS_WITHIN).await;
+        assert!(reach.is_connected(2) && !reach.is_overdue(2));
+    }
+}

@@ -1,0 +1,87 @@
+//! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that no majority reaches.
+
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+
+use ferrymq_replication::{Group, GroupView, Machine, NodeId};
+
+use super::Inner;
+use crate::link::{Call, Reply, decode, encode};
+
+/// How long a node may take to say with whom it is linked.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+
+/// With whom the nodes are linked that were asked in one round; none where one has not said it.
+type Told = BTreeMap<NodeId, Option<Vec<NodeId>>>;
+
+/// Whether those that count are a majority of the voters, on each side.
+fn is_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
+    view.sides.iter().all(|side| side.iter().filter(|node| counts(**node)).count() > side.len() / 2)
+}
+
+impl Inner {
+    /// Hands leadership to the nodes that are to have it.
+    pub(super) async fn move_leaders(&self) {
+        let mut told = Told::new();
+        for (shard, record) in self.shard_records() {
+            // Until it has begun, the other one may not know whose votes to ask for.
+            let Some(replica) = self.replica(shard).filter(|_| record.begun) else { continue };
+            self.move_leader(&*replica.group, Some(record.preferred), &mut told).await;
+        }
+        if let Some(open) = self.catalogue.get() {
+            self.move_leader(&*open.group, None, &mut told).await;
+        }
+    }
+
+    /// Hands a group to the preferred node, or to any where no majority is within reach here. Only to one that is linked with a
+    /// majority: another would not be elected, or would hand it on again.
+    async fn move_leader<M: Machine>(&self, group: &Group<M>, preferred: Option<NodeId>, told: &mut Told) {
+        let view = group.view();
+        if !view.leadership.leading || !self.accepts.load(Ordering::Relaxed) {
+            return;
+        }
+        let is_isolated = !is_majority(&view, |node| self.is_within_reach(node));
+        for &to in &view.in_sync {
+            let is_preferred = preferred == Some(to) && self.takes_leadership(to);
+            if to == self.id() || !(is_preferred || is_isolated) {
+                continue;
+            }
+            let linked = match told.get(&to).cloned() {
+                Some(linked) => linked,
+                None => self.ask_linked(to).await,
+            };
+            // One of an earlier version does not say it, and gets its own share all the same.
+            let can = linked.as_ref().map_or(is_preferred, |linked| is_majority(&view, |node| linked.contains(&node)));
+            told.insert(to, linked);
+            // The answer may have taken its time.
+            if can && group.view().in_sync.contains(&to) {
+                if is_isolated {
+                    tracing::warn!(
+                        shard = group.id(),
+                        to,
+                        "most mirrors are not linked with this broker both ways: another one is to lead"
+                    );
+                }
+                return group.transfer_leadership(to).await;
+            }
+        }
+    }
+
+    async fn ask_linked(&self, node: NodeId) -> Option<Vec<NodeId>> {
+        let peer = self.links.peer(node)?;
+        let reply = peer.call(encode(&Call::Linked), ANSWERS_WITHIN).await.ok()?;
+        match decode(&reply) {
+            Ok(Reply::Linked(nodes)) => Some(nodes),
+            _ => None,
+        }
+    }
+
+    /// This node, and those that it is linked with; none where it takes no leadership. That is said here too: what it tells of
+    /// that by itself does not come to a node that it cannot connect to.
+    pub(super) fn linked_to_lead(&self) -> Vec<NodeId> {
+        if !self.accepts.load(Ordering::Relaxed) {
+            return Vec::new();
+        }
+        let others = self.links.peers().into_iter().map(|(node, _)| node);
+        others.filter(|node| self.is_linked(*node)).chain([self.id()]).collect()
+    }
+}

@@ -1,0 +1,100 @@
+//! Brokers of which one can connect to the other, and not the other way round.
+
+use tokio::sync::watch;
+
+use super::*;
+
+/// One queue in each shard.
+async fn queues(client: &Client) -> Vec<String> {
+    let names: Vec<String> = (0..12).map(|number| format!("q{number}")).collect();
+    for name in &names {
+        client.declare(name).await;
+    }
+    names
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_nobody_can_connect_to_hands_over_what_it_leads() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (cut, links) = watch::channel(None);
+        for ordinal in 0..3 {
+            Box::pin(cluster.restart_with_links(cluster.settings(ordinal), None, links.clone())).await;
+        }
+        cluster.all_healthy().await;
+        let names = queues(&cluster.client(0).await).await;
+        let leads = |ordinal: usize| cluster.node(ordinal).statistics().leads_catalogue;
+        let mut leader = None;
+        until("one leads the catalogue, and shards", || {
+            leader = (0..3).find(|ordinal| leads(*ordinal) && cluster.node(*ordinal).statistics().shards.led > 0);
+            leader.is_some()
+        })
+        .await;
+        let leader = leader.unwrap();
+        let others = [(leader + 1) % 3, (leader + 2) % 3];
+
+        cut.send_replace(Some(cluster.ports[leader]));
+        until("another one leads the catalogue", || others.iter().any(|other| leads(*other))).await;
+        until("the others serve", || others.iter().all(|other| cluster.node(*other).is_ready())).await;
+        let mut client = cluster.client(others[0]).await;
+        for name in &names {
+            client.publish(name, "m").await;
+        }
+        client.all_confirmed().await;
+
+        cut.send_replace(None);
+        cluster.all_serve().await;
+        cluster.all_healthy().await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_consumers_hold_at_a_broker_that_cannot_connect_to_the_leader_goes_to_others() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (cut, links) = watch::channel(None);
+        Box::pin(cluster.restart_with_links(cluster.settings(0), Some(cluster.ports[0]), links)).await;
+        cluster.all_healthy().await;
+        let (mut holder, mut other) = (cluster.client(0).await, cluster.client(1).await);
+        let names = queues(&other).await;
+        for name in &names {
+            other.publish(name, name).await;
+            holder.session.subscribe(Subscription { exclusive: true, ..reading(name, 1, None) }).await.unwrap();
+        }
+        holder.receive(names.len()).await;
+
+        cut.send_replace(Some(cluster.ports[0]));
+        for name in &names {
+            let name = queue(name).name;
+            while !other.session.check_queue(&name).await.is_ok_and(|state| state.messages == 1) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        let queues: Vec<&str> = names.iter().map(String::as_str).collect();
+        let got = other.take_all(&queues, names.len()).await;
+        assert!(names.iter().all(|name| got.contains(name)), "{got:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn publishers_do_not_wait_for_a_broker_that_cannot_tell_that_its_shortage_is_over() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (cut, links) = watch::channel(None);
+        let memory = Arc::new(AtomicU64::new(0));
+        let used = memory.clone();
+        let settings = Settings { memory_used: Arc::new(move || used.load(Ordering::Relaxed)), ..cluster.settings(0) };
+        Box::pin(cluster.restart_with_links(settings, Some(cluster.ports[0]), links)).await;
+        let is_blocked = || cluster.node(1).statistics().publishers_blocked;
+        memory.store(65 << 20, Ordering::Relaxed);
+        until("publishers wait", is_blocked).await;
+
+        cut.send_replace(Some(cluster.ports[0]));
+        until("it reaches nobody", || cluster.node(0).statistics().peers_unreachable == 2).await;
+        memory.store(0, Ordering::Relaxed);
+        until("publishers go on", || !is_blocked()).await;
+    })
+    .await;
+}
