@@ -49,6 +49,8 @@ pub enum Fault {
     ReplacedWhileCutOff,
     /// Nothing comes from one broker to another; the other way all does.
     CutOneWay,
+    /// Nobody can connect to one broker, or it can connect to nobody; connections that are made the other way work.
+    ConnectOneWay,
     /// One broker is cut off from all others.
     CutOff,
     /// The cluster is cut in two.
@@ -75,7 +77,7 @@ pub enum Fault {
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::KillOne,
         Self::KillLeader,
         Self::KillAll,
@@ -98,6 +100,7 @@ impl Fault {
         Self::FilledWhileCleaned,
         Self::ReplacedWhileCutOff,
         Self::CutOneWay,
+        Self::ConnectOneWay,
         Self::CutOff,
         Self::Split,
         Self::Delay,

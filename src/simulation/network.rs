@@ -38,6 +38,8 @@ struct State {
     pipes: Vec<Weak<Mutex<Pipe>>>,
     /// From, to.
     cut: BTreeSet<(u32, u32)>,
+    /// Who cannot connect, and to whom.
+    barred: BTreeSet<(u32, u32)>,
     slow: BTreeMap<(u32, u32), Duration>,
     /// Bytes a second that each connection carries in each direction; no limit where there is none.
     bandwidth: Option<u64>,
@@ -55,6 +57,7 @@ impl Links {
             listeners: BTreeMap::new(),
             pipes: Vec::new(),
             cut: BTreeSet::new(),
+            barred: BTreeSet::new(),
             slow: BTreeMap::new(),
             bandwidth,
             narrow: BTreeMap::new(),
@@ -82,6 +85,13 @@ impl Links {
         self.0.state().cut.insert((from, to));
     }
 
+    /// The connections between the two are lost, and only `to` can make new ones.
+    pub(crate) fn bar(&self, from: u32, to: u32) {
+        self.0.state().barred.insert((from, to));
+        self.reset(from, to);
+        self.reset(to, from);
+    }
+
     /// What `from` sends to `to` takes so much longer.
     pub(crate) fn slow_down(&self, from: u32, to: u32, by: Duration) {
         self.0.state().slow.insert((from, to), by);
@@ -97,6 +107,7 @@ impl Links {
         let pipes = {
             let mut state = self.0.state();
             state.cut.clear();
+            state.barred.clear();
             state.slow.clear();
             state.narrow.clear();
             state.pipes()
@@ -173,6 +184,13 @@ impl Shared {
         state.touched += u64::from(cut);
         cut
     }
+
+    fn is_barred(&self, from: u32, to: u32) -> bool {
+        let mut state = self.state();
+        let barred = state.barred.contains(&(from, to));
+        state.touched += u64::from(barred);
+        barred
+    }
 }
 
 impl State {
@@ -195,7 +213,7 @@ impl Network for View {
             let from = self.ordinal;
             let shared = &self.links.0;
             tokio::time::sleep(shared.latency(from, to)).await;
-            while shared.is_cut(from, to) || shared.is_cut(to, from) {
+            while shared.is_cut(from, to) || shared.is_cut(to, from) || shared.is_barred(from, to) {
                 tokio::time::sleep(CONNECT_AGAIN).await;
             }
             let there = Pipe::new(from, to);

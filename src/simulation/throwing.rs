@@ -205,6 +205,19 @@ impl World {
                 self.links.cut(ordinal, other);
                 return ends(lasting, End::Heal(vec![ordinal, other], self.links.touched(), fault));
             }
+            Fault::ConnectOneWay => {
+                // Brokers wait some seconds before they act on it.
+                let lasting = lasting * 4;
+                let is_to_it = self.chance.one_in(2);
+                let what = if is_to_it { "takes no connections" } else { "makes no connections" };
+                tell(self, &format!("{what} for {lasting:?}"));
+                for other in others {
+                    let (from, to) = if is_to_it { (other, ordinal) } else { (ordinal, other) };
+                    self.links.bar(from, to);
+                }
+                everyone.iter().for_each(|ordinal| self.reach.disturb(*ordinal));
+                return ends(lasting, End::Heal(everyone, self.links.touched(), fault));
+            }
             Fault::CutOff => {
                 tell(self, &format!("is cut off from all others for {lasting:?}"));
                 return self.cut_off(ordinal, &others, lasting, fault);
