@@ -51,7 +51,7 @@ pub use archiving::{
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
 pub use ferrymq_replication::Timing;
 pub use identity::IdentityError;
-pub use link::{Connecting, Listener, Lookup, Network, Stream, Tcp};
+pub use link::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 #[cfg(feature = "simulation")]
 pub use node::ReplicaState;
 pub use node::{

@@ -45,10 +45,6 @@ impl SecureNetwork {
 }
 
 impl Network for SecureNetwork {
-    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
-        Box::pin(async move { self.look_up(address).await?.await })
-    }
-
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         Box::pin(async move {
             let found: Vec<SocketAddr> = lookup_host(address).await?.collect();

@@ -6,12 +6,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
-use ferrymq_broker::{Listener, Network, Stream};
+use ferrymq_broker::{Listener, Lookup, Network, Stream, without_lookup};
 use ferrymq_testkit::Chance;
 use tokio::{sync::mpsc, time::Instant};
 
@@ -207,8 +206,8 @@ struct View {
 }
 
 impl Network for View {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        without_lookup(async move {
             let to: u32 = address.parse().map_err(|_| io::Error::from(io::ErrorKind::AddrNotAvailable))?;
             let from = self.ordinal;
             let shared = &self.links.0;

@@ -317,10 +317,6 @@ mod tests {
     }
 
     impl Network for Slow {
-        fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
-            Box::pin(async move { self.look_up(address).await?.await })
-        }
-
         fn look_up<'a>(&'a self, _address: &'a str) -> Lookup<'a> {
             Box::pin(async move {
                 let takes = if self.has_looked.swap(true, Ordering::Relaxed) { self.later } else { self.first };

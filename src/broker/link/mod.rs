@@ -35,7 +35,7 @@ pub(crate) use call::{
 pub(crate) use dial::{Peer, ask, who_is_at};
 pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
-pub use network::{Connecting, Listener, Lookup, Network, Stream, Tcp};
+pub use network::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 
 /// What a node does with what comes in. Implemented once, by the node.
 pub(crate) trait Receive: Send + Sync + 'static {

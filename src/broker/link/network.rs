@@ -32,13 +32,19 @@ pub type Lookup<'a> = Pin<Box<dyn Future<Output = io::Result<Connecting<'a>>> + 
 
 /// How a node reaches others.
 pub trait Network: Send + Sync + 'static {
-    /// Opens a connection to an address. Not bounded in time.
-    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a>;
+    /// Opens a connection to an address in two steps, so that each can have a time of its own. Neither is bounded in time.
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a>;
 
-    /// The same in two steps, so that each can have a time of its own. A network without names has nothing to do in the first.
-    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
-        Box::pin(async move { Ok(self.connect(address)) })
+    /// Takes both steps, for a caller that need not tell them apart.
+    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
+        Box::pin(async move { self.look_up(address).await?.await })
     }
+}
+
+/// The lookup of a network without names: it gives this connection at once.
+pub fn without_lookup<'a>(connecting: impl Future<Output = io::Result<Stream>> + Send + 'a) -> Lookup<'a> {
+    let connecting: Connecting<'a> = Box::pin(connecting);
+    Box::pin(async move { Ok(connecting) })
 }
 
 /// Where a node is reached by others.
@@ -52,10 +58,6 @@ pub trait Listener: Send + 'static {
 pub struct Tcp;
 
 impl Network for Tcp {
-    fn connect<'a>(&'a self, address: &'a str) -> Connecting<'a> {
-        Box::pin(async move { self.look_up(address).await?.await })
-    }
-
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         Box::pin(async move {
             let found: Vec<SocketAddr> = lookup_host(address).await?.collect();

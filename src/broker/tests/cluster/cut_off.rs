@@ -1,8 +1,8 @@
 //! Brokers that are cut off from the others while they run.
 
-use std::{io, pin::Pin};
+use std::io;
 
-use ferrymq_broker::{Network, Stream};
+use ferrymq_broker::{Lookup, Network, Stream, without_lookup};
 use ferrymq_core::{BindingDeclaration, LogDeclaration};
 use ferrymq_testkit::SimulatedDisk;
 use tokio::{
@@ -23,8 +23,8 @@ struct Links {
 }
 
 impl Network for Links {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        without_lookup(async move {
             let (own, theirs) = (self.own, address.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()));
             let is_cut = move |cut: &Option<u16>| cut.is_some() && (*cut == own || *cut == theirs);
             let mut cut = self.cut.clone();

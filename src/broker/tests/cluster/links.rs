@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_broker::{Network, Node, Settings, Stream, Tcp};
+use ferrymq_broker::{Lookup, Network, Node, Settings, Stream, Tcp, without_lookup};
 use ferrymq_core::{QueueName, Session as _};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -56,8 +56,8 @@ impl<T> End<T> {
 struct Fragile(Arc<Links>);
 
 impl Network for Fragile {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        without_lookup(async move {
             let (links, made) = (&self.0, self.0.broken.load(Ordering::SeqCst));
             let Stream { input, output } = Tcp.connect(address).await?;
             Ok(Stream {
@@ -174,12 +174,12 @@ struct ToFirst {
 }
 
 impl Network for ToFirst {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         if address != self.address {
             return Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) });
         }
         self.dialled.fetch_add(1, Ordering::SeqCst);
-        Tcp.connect(address)
+        Tcp.look_up(address)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Logs: read by many, by offset and by time, and trimmed.
 
-use std::{collections::BTreeSet, io, pin::Pin, sync::atomic::AtomicBool};
+use std::{collections::BTreeSet, sync::atomic::AtomicBool};
 
-use ferrymq_broker::{Network, QueueInTopic, Stream, Topic, TopicLog};
+use ferrymq_broker::{Lookup, Network, QueueInTopic, Stream, Topic, TopicLog, without_lookup};
 use ferrymq_core::{ConsumerId, ExchangeKind, LogDeclaration, Work};
 #[cfg(feature = "simulation")]
 use ferrymq_replication::{simulation::Process, task::time_of_day};
@@ -433,8 +433,8 @@ struct Unmarked {
 }
 
 impl Network for Unmarked {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
-        Box::pin(async move {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        without_lookup(async move {
             let stream = Tcp.connect(address).await?;
             if address != self.address {
                 return Ok(stream);

@@ -2,11 +2,11 @@
 
 use std::{
     io,
-    pin::{Pin, pin},
+    pin::pin,
     sync::{Arc, atomic::Ordering},
 };
 
-use ferrymq_broker::{Network, Settings, Stream, Tcp};
+use ferrymq_broker::{Lookup, Network, Settings, Tcp};
 use ferrymq_core::{BindingDeclaration, ExchangeName, QueueName, RoutingKey, Session as _, Work};
 
 use crate::{Cluster, in_time, until};
@@ -20,11 +20,11 @@ struct Without {
 }
 
 impl Network for Without {
-    fn connect<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>> {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         if address == self.address {
             return Box::pin(async { Err(io::Error::from(io::ErrorKind::HostUnreachable)) });
         }
-        self.others.connect(address)
+        self.others.look_up(address)
     }
 }
 
