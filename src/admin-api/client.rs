@@ -25,8 +25,9 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that [`Client::hand_over`] may take: the node itself gives up after 20 seconds.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// The longest that [`Client::recover`] may take: the node looks for all others, and goes through its log.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The longest that [`Client::recover`] may take: the node looks for all others, for 18 seconds where lookups are slow,
+/// and goes through its log.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why there is no client.
 #[derive(Debug, thiserror::Error)]

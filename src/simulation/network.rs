@@ -44,6 +44,8 @@ struct State {
     bandwidth: Option<u64>,
     /// The same, of links that carry less than the others.
     narrow: BTreeMap<(u32, u32), u64>,
+    /// How long the lookup of a name takes, where it takes any time.
+    lookups: Option<Duration>,
     touched: u64,
 }
 
@@ -60,6 +62,7 @@ impl Links {
             slow: BTreeMap::new(),
             bandwidth,
             narrow: BTreeMap::new(),
+            lookups: None,
             touched: 0,
         };
         Self(Arc::new(Shared { state: Mutex::new(state), story }))
@@ -99,6 +102,12 @@ impl Links {
     /// Each connection from `from` to `to` carries no more than so many bytes a second.
     pub(crate) fn narrow(&self, from: u32, to: u32, bandwidth: u64) {
         self.0.state().narrow.insert((from, to), bandwidth);
+    }
+
+    /// Every lookup of a name takes so long from now on.
+    #[cfg(test)]
+    pub(crate) fn look_up_slowly(&self, takes: Duration) {
+        self.0.state().lookups = Some(takes);
     }
 
     /// All links are whole and quick again; what waited comes now.
@@ -207,7 +216,7 @@ struct View {
 
 impl Network for View {
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
-        without_lookup(async move {
+        let found = without_lookup(async move {
             let to: u32 = address.parse().map_err(|_| io::Error::from(io::ErrorKind::AddrNotAvailable))?;
             let from = self.ordinal;
             let shared = &self.links.0;
@@ -232,6 +241,13 @@ impl Network for View {
                 input: Box::new(Reader::new(back, shared.clone())),
                 output: Box::new(Writer::new(there, shared.clone())),
             })
+        });
+        let takes = self.links.0.state().lookups;
+        Box::pin(async move {
+            if let Some(takes) = takes {
+                tokio::time::sleep(takes).await;
+            }
+            found.await
         })
     }
 }

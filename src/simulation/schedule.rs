@@ -69,6 +69,15 @@ pub struct Outcome {
 ///
 /// The thread cannot be started, or panicked.
 pub fn simulate(seed: u64, flaw: Option<Flaw>) -> Result<Outcome, String> {
+    on_own_thread(seed, flaw, move || schedule(seed, flaw))
+}
+
+/// Runs something on a thread whose time is paused, and on which all that is random follows from the seed.
+pub(crate) fn on_own_thread<T: Send + 'static, F: Future<Output = T>>(
+    seed: u64,
+    flaw: Option<Flaw>,
+    what: impl FnOnce() -> F + Send + 'static,
+) -> Result<T, String> {
     let run = move || {
         follow_seed(seed);
         ferrymq_archive::seal_here();
@@ -78,7 +87,7 @@ pub fn simulate(seed: u64, flaw: Option<Flaw>) -> Result<Outcome, String> {
             .start_paused(true)
             .build()
             .map_err(|error| format!("no runtime: {error}"))?;
-        Ok(runtime.block_on(schedule(seed, flaw)))
+        Ok(runtime.block_on(what()))
     };
     let thread = std::thread::Builder::new().name(format!("seed-{seed}")).stack_size(8 << 20).spawn(run);
     let thread = thread.map_err(|error| format!("no thread: {error}"))?;

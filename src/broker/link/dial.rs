@@ -24,6 +24,9 @@ use super::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a link waits for the lookup of a name. A name server that does not answer costs 5 s, for each search domain.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a single question: enough for three search domains, and less than the 20 s for which the operator waits while a
+/// cluster is formed. So a name that is never found holds up no majority.
+const QUESTION_LOOKUP_TIMEOUT: Duration = Duration::from_secs(16);
 /// While no lookup ends, another one begins this often: a single question that was lost costs no more than that.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(2);
 /// A node that is not there is tried again this often.
@@ -165,9 +168,18 @@ async fn keep_up<R: Receive>(
 
 /// Opens a connection that is kept up. The lookup does not count towards the time for that: where each is slow, none would open.
 async fn link(network: &dyn Network, address: &str, hello: &Hello) -> io::Result<(Stream, Hello)> {
-    let too_late = |_| io::Error::new(io::ErrorKind::TimedOut, "no lookup of its name ends");
-    let connecting = timeout(LOOKUP_TIMEOUT, first_lookup(network, address)).await.map_err(too_late)??;
+    let connecting = find_within(LOOKUP_TIMEOUT, network, address).await?;
     connect(connecting, address, hello).await
+}
+
+/// Looks up where a question is to go. That is a step of its own, so that it does not count towards the time for the answer.
+pub(crate) async fn find<'a>(network: &'a dyn Network, address: &'a str) -> io::Result<Connecting<'a>> {
+    find_within(QUESTION_LOOKUP_TIMEOUT, network, address).await
+}
+
+async fn find_within<'a>(limit: Duration, network: &'a dyn Network, address: &'a str) -> io::Result<Connecting<'a>> {
+    let too_late = |_| io::Error::new(io::ErrorKind::TimedOut, "no lookup of its name ends");
+    timeout(limit, first_lookup(network, address)).await.map_err(too_late)?
 }
 
 /// What the lookup gives that ends first. Earlier ones go on beside later ones.
@@ -260,17 +272,18 @@ async fn read_answers(input: &mut (impl AsyncReadExt + Unpin), out: &Outgoing, a
 
 /// The identity of whoever answers at an address; none where nobody does.
 pub(crate) async fn who_is_at(network: &dyn Network, address: &str, hello: &Hello) -> Option<String> {
-    connect(network.connect(address), address, hello).await.ok().map(|(_, theirs)| theirs.uuid)
+    let found = find(network, address).await.ok()?;
+    connect(found, address, hello).await.ok().map(|(_, theirs)| theirs.uuid)
 }
 
-/// Asks a node whose number is not known, over a connection of its own. Gives who answered, too.
+/// Asks a node whose number is not known, over the connection that [`find`] gave.
 ///
 /// # Errors
 ///
-/// It is not there, refuses, or does not answer within two seconds.
-pub(crate) async fn ask(network: &dyn Network, address: &str, hello: &Hello, request: Bytes) -> io::Result<Bytes> {
+/// It is not there, refuses, does not say hello within two seconds, or does not answer within ten.
+pub(crate) async fn ask(found: Connecting<'_>, address: &str, hello: &Hello, request: Bytes) -> io::Result<Bytes> {
     let exchange = async {
-        let (Stream { mut input, output }, _) = connect(network.connect(address), address, hello).await?;
+        let (Stream { mut input, output }, _) = connect(found, address, hello).await?;
         let (out, waiting) = Outgoing::new();
         let asked = Arc::new(Asked::default());
         let (number, answer) = asked.ask();
@@ -355,5 +368,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lookups_that_never_end_are_given_up() {
         assert_eq!(attempt(3600, 3600, true).await, (false, 30));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_question_waits_for_a_slow_lookup_but_not_as_long_as_a_link() {
+        for (seconds, expected) in [(15, (true, 15)), (3600, (false, 16))] {
+            let takes = Duration::from_secs(seconds);
+            let network = Slow { first: takes, later: takes, has_looked: AtomicBool::new(false), answers: true };
+            let begun = Instant::now();
+            let is_there = who_is_at(&network, "other:1", &Hello::default()).await.is_some();
+            assert_eq!((is_there, begun.elapsed().as_secs()), expected);
+        }
     }
 }

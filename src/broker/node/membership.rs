@@ -3,12 +3,13 @@
 //! A cluster is formed once, by whoever keeps the record of it. A node without data never forms one by itself: it asks its
 //! peers to take it in, and waits to be told otherwise.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ferrymq_archive::StateDigest;
 use ferrymq_core::Refusal;
 use ferrymq_replication::task;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use tokio::time::Instant;
 
 use super::{Inner, OUTGROWN};
@@ -16,7 +17,7 @@ use crate::{
     archiving::{Found, RestoreTarget, SourceError},
     catalogue::{Answer, CatalogueMachine, Command, NodeRecord, RestoredFormation, UserRecord},
     identity::{IdentityError, Membership},
-    link::{self, Call, Reply, decode, encode},
+    link::{self, Call, Connecting, Reply, decode, encode},
     refusal::{refusal_of, unavailable},
 };
 
@@ -24,8 +25,10 @@ use crate::{
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Ordinals that are asked. A cluster that has none of these is found by its operator only.
 const ORDINALS_ASKED: u32 = 9;
+/// How long one of them may take to answer, once its name is looked up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it is looked who is at the place of a node that asks to be taken in: well within the time for which that one waits.
+/// So the lookup counts towards it: were a slow one waited for, nobody would be taken in.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bytes of a catalogue to restore that one command has, where it takes several.
 const PART_BYTES: usize = 1 << 20;
@@ -218,10 +221,16 @@ impl Inner {
         nodes: &[FirstNode],
         peers: &[(u64, u32)],
     ) -> Result<(), FormError> {
+        // All at a time: slow lookups would add up to more than whoever forms the cluster waits.
+        let mut asked = Vec::new();
+        for ((id, _), node) in peers.iter().zip(nodes) {
+            asked.push(self.adopt_somewhere(cluster_id, *id, node, peers));
+        }
+        let answers = join_all(asked).await;
         let mut adopted = 0;
         let mut refused = None;
-        for ((id, _), node) in peers.iter().zip(nodes) {
-            match self.adopt_somewhere(cluster_id, *id, node, peers).await {
+        for (node, answer) in nodes.iter().zip(answers) {
+            match answer {
                 Ok(()) => adopted += 1,
                 Err(reason) => {
                     tracing::warn!(ordinal = node.ordinal, reason, "not adopted yet");
@@ -248,7 +257,9 @@ impl Inner {
         let call =
             Call::Adopt { cluster_id: cluster_id.to_owned(), node: id, uuid: node.uuid.clone(), peers: peers.to_vec() };
         let hello = link::Hello { cluster_id: cluster_id.to_owned(), ..self.hello() };
-        let asked = link::ask(&*self.settings.network, &self.address_of(node.ordinal), &hello, encode(&call)).await;
+        let address = self.address_of(node.ordinal);
+        let found = link::find(&*self.settings.network, &address).await.map_err(|error| error.to_string())?;
+        let asked = link::ask(found, &address, &hello, encode(&call)).await;
         let reply = asked.map_err(|error| error.to_string())?;
         match decode(&reply).map_err(|error| error.to_string())? {
             Reply::Done => Ok(()),
@@ -334,32 +345,40 @@ impl Inner {
 
     /// Asks the peers to take this node in, until it is in a cluster.
     pub(super) async fn join(self: Arc<Self>) {
+        let others = (0..ORDINALS_ASKED).filter(|ordinal| *ordinal != self.settings.ordinal);
+        let addresses: Vec<String> = others.map(|ordinal| self.address_of(ordinal)).collect();
         let mut asks = tokio::time::interval(ASK_EVERY);
         while self.identity().membership.is_none() {
             asks.tick().await;
-            for ordinal in (0..ORDINALS_ASKED).filter(|ordinal| *ordinal != self.settings.ordinal) {
-                match self.ask_to_join(ordinal).await {
-                    Ok(true) => return,
-                    Ok(false) => {}
-                    Err(reason) => tracing::debug!(ordinal, reason, "not taken in"),
-                }
+            // All names are looked up at a time, as those that nobody has can take longest. One peer is asked at a time.
+            let mut lookups = FuturesUnordered::new();
+            for address in &addresses {
+                let lookup = link::find(&*self.settings.network, address);
+                lookups.push(async move { (address.as_str(), lookup.await) });
+            }
+            while let Some((address, found)) = lookups.next().await {
                 if self.identity().membership.is_some() {
                     return;
+                }
+                match self.ask_to_join(address, found).await {
+                    Ok(true) => return,
+                    Ok(false) => {}
+                    Err(reason) => tracing::debug!(address, reason, "not taken in"),
                 }
             }
         }
     }
 
-    async fn ask_to_join(&self, ordinal: u32) -> Result<bool, String> {
+    async fn ask_to_join(&self, address: &str, found: io::Result<Connecting<'_>>) -> Result<bool, String> {
+        let found = found.map_err(|error| error.to_string())?;
         let call = Call::Join {
             ordinal: self.settings.ordinal,
             uuid: self.identity().uuid,
             zone: self.settings.zone.clone(),
             version: self.settings.version.clone(),
         };
-        let address = self.address_of(ordinal);
         let hello = self.hello();
-        let asked = link::ask(&*self.settings.network, &address, &hello, encode(&call));
+        let asked = link::ask(found, address, &hello, encode(&call));
         let asked = tokio::time::timeout(JOIN_TIMEOUT, asked).await;
         let reply = asked.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let (cluster_id, node, peers) = match decode(&reply).map_err(|error| error.to_string())? {

@@ -34,7 +34,7 @@ use crate::{
     link::{self, Call, Hello, Reply, decode, encode},
 };
 
-/// How long whoever is at a node's place may take to answer.
+/// How long whoever is at a node's place may take to answer, once its name is looked up.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// Whoever decided hears what was decided before the process ends.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
@@ -232,7 +232,8 @@ impl Inner {
     /// What is answered at a node's place, or why the link failed; nothing where the answer is late or cannot be read.
     async fn answer_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> io::Result<Option<Reply>> {
         let address = self.address_of(ordinal);
-        let asked = link::ask(&*self.settings.network, &address, hello, encode(call));
+        let found = link::find(&*self.settings.network, &address).await?;
+        let asked = link::ask(found, &address, hello, encode(call));
         let Ok(answer) = timeout(ANSWERS_WITHIN, asked).await else { return Ok(None) };
         Ok(decode(&answer?).ok())
     }
