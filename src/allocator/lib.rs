@@ -28,14 +28,14 @@ impl Default for Purger {
 }
 
 impl Purger {
-    /// Gives back what was freed some time ago; to be called a few times a second. While memory `is_tight`, what is freed goes
-    /// back at once, which costs a page fault for each page that is needed again.
-    pub fn purge(&self, is_tight: bool) {
+    /// Gives back what was freed some time ago; to be called a few times a second. While the process `is_thrifty`, what is freed
+    /// goes back at once, which costs a page fault for each page that is needed again.
+    pub fn purge(&self, is_thrifty: bool) {
         // Without a delay it does not look for what was put off while there was one.
         set_delay(self.usual_delay);
         // SAFETY: it may be called on any thread at any time, and touches nothing that is allocated.
-        unsafe { mi_collect(is_tight) };
-        if is_tight {
+        unsafe { mi_collect(is_thrifty) };
+        if is_thrifty {
             set_delay(0);
         }
     }
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_freed_stays_for_a_while_unless_memory_is_tight() {
+    fn what_is_freed_stays_for_a_while_unless_the_process_is_thrifty() {
         let (purger, before) = (Purger::default(), resident_mebibytes());
         assert_eq!(purger.usual_delay, 1000, "it is the number of another option, or the default is another one");
         let kept = || resident_mebibytes().saturating_sub(before);
