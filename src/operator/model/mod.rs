@@ -37,6 +37,7 @@ mod world;
 
 use std::{env, ops::Range, process::Command, sync::Mutex, thread};
 
+use ferrymq_allocator::Allocator;
 use ferrymq_testkit::{first_fresh_seed, follow_seed};
 
 pub(crate) use admin::{answered_by, reached_in_memory};
@@ -44,7 +45,7 @@ pub(crate) use flaw::Flaw;
 use world::{Blind, World, lock, operate};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 const SEED: &str = "FERRYMQ_MODEL_SEED";
 const SEEDS: &str = "FERRYMQ_MODEL_SEEDS";
