@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ferrymq_api::MessageQueue;
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::command::{fed, kubectl, try_kubectl};
@@ -46,8 +47,8 @@ async fn an_operator_at_rest_asks_for_less_than_one_thing_a_second() {
     let _schema = FlowSchema::new();
     until("the API server to count", READY, async || (requests() > 0).then_some(())).await;
     world.alone().await;
-    let mut there = at_rest(&world).await;
-    let disks = disks_used(&world).await;
+    let [_, topic] = at_rest(&world).await;
+    let cluster = world.cluster().await;
     // Its processor time is known where it runs on this machine.
     let operator = install::operator(&world).await.into_iter().next().filter(|_| faults::possible());
     let worked = || operator.as_ref().map(faults::processor_seconds);
@@ -65,18 +66,26 @@ async fn an_operator_at_rest_asks_for_less_than_one_thing_a_second() {
         println!("measured: processor time of a reconcile that changes nothing: {each:.1} ms");
         assert!(each < 20.0, "a reconcile that changes nothing takes {each:.1} ms");
     }
-    let now = versions(&world).await;
-    // Volumes are folders of this machine's disk, which others write to as well: the status tells how full that is.
-    if disks_used(&world).await != disks {
-        there[0].1.clone_from(&now[0].1);
-    }
-    assert_eq!(now, there, "at rest nothing is written");
+    assert_eq!(versions(&world).await[1], topic, "at rest the topic is not written");
+    assert_only_disks_differ(cluster, world.cluster().await);
 }
 
-/// What the status says of each broker's volume, in percent.
-async fn disks_used(world: &World) -> Vec<Option<i32>> {
-    let nodes = world.cluster().await.status.map(|status| status.nodes).unwrap_or_default();
-    nodes.iter().map(|node| node.disk_used_percent).collect()
+/// Volumes are folders of this machine's disk, which others write to as well, and the status tells how full that is. Nothing
+/// else follows from it: conditions pass over a disk that is shared.
+fn assert_only_disks_differ(mut before: MessageQueue, mut after: MessageQueue) {
+    if take_disks_used(&mut before) != take_disks_used(&mut after) {
+        // Any write changes these.
+        after.metadata.resource_version.clone_from(&before.metadata.resource_version);
+        after.metadata.managed_fields.clone_from(&before.metadata.managed_fields);
+    }
+    assert_eq!(after.status, before.status, "at rest the status stays as it is");
+    assert_eq!(after.metadata, before.metadata, "at rest the cluster is not written");
+}
+
+/// Takes out of the status how full each broker's volume is, in percent.
+fn take_disks_used(cluster: &mut MessageQueue) -> Vec<Option<i32>> {
+    let nodes = cluster.status.iter_mut().flat_map(|status| status.nodes.iter_mut());
+    nodes.map(|node| node.disk_used_percent.take()).collect()
 }
 
 /// The processor time of a reconcile that finds nothing to do. Linux counts in steps of 10 ms, so it takes many to tell.
