@@ -1,0 +1,231 @@
+//! What pods are made of while one broker tries something new.
+
+use super::*;
+use crate::message_queue::machines::OnLostMachine;
+
+fn no_image() -> Value {
+    json!({"containerStatuses": [{"name": "broker", "image": "ferrymq:typo", "imageID": "", "ready": false,
+        "restartCount": 0, "state": {"waiting": {"reason": "ImagePullBackOff", "message": ""}}}]})
+}
+
+fn image_of_set(observed: &Observed) -> Option<&str> {
+    recipe::image(&observed.stateful_set.as_ref()?.spec.as_ref()?.template)
+}
+
+#[test]
+fn what_kubernetes_makes_anew_while_one_broker_tries_something_is_what_ran_before() {
+    let typo = "{storage: {size: 1Gi}, image: 'ferrymq:typo'}";
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    carry_out(typo, &next_of(typo, &observed, "ferrymq:1"), &mut observed);
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    let plan = next_of(typo, &observed, "ferrymq:1");
+    assert_eq!(plan.restart, Restart::Ask(2));
+    carry_out(typo, &plan, &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:typo"), "who is restarted gets it");
+
+    with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
+    let plan = next_of(typo, &observed, "ferrymq:1");
+    assert!(matches!(plan.restart, Restart::Wait(_)));
+    carry_out(typo, &plan, &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:1"), "the next machine that goes takes the majority with it");
+    // That is no other template: nobody is restarted for it, and nothing is written again.
+    if let Some(status) = observed.stateful_set.as_mut().and_then(|set| set.status.as_mut()) {
+        status.update_revision = Some("old".to_owned());
+    }
+    let again = next_of(typo, &observed, "ferrymq:1");
+    assert_eq!((&again.trial, &again.restart), (&plan.trial, &plan.restart));
+    // One that went is there again as it was, and starts; nobody else serves meanwhile.
+    for ordinal in 0..2 {
+        observed.brokers.insert(ordinal, Ok(node(ordinal, Phase::Starting, Some("c"))));
+        observed.pods.get_mut(&ordinal).unwrap().status = None;
+    }
+    assert_eq!(next_of(typo, &observed, "ferrymq:1").trial, plan.trial);
+
+    // Set right, it is tried in turn; what never ran is not what to go back to.
+    let mended = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    let trial = next_of(mended, &observed, "ferrymq:1").trial.unwrap();
+    let served = trial.served.template.spec.unwrap().containers.remove(0).image;
+    assert_eq!((served.as_deref(), trial.tried), (Some("ferrymq:1"), None));
+
+    // Taken out, it is what ran before: at once, and whatever the operator brings.
+    let manual = "{storage: {size: 1Gi}, upgrade: {approval: Manual}}";
+    for (spec, brought) in [(THREE, "ferrymq:1"), (THREE, "ferrymq:2"), (manual, "ferrymq:2")] {
+        let mut observed = observed.clone();
+        for _ in 0..2 {
+            carry_out(spec, &next_of(spec, &observed, brought), &mut observed);
+            assert_eq!(image_of_set(&observed), Some("ferrymq:1"));
+            assert_eq!(next_of(spec, &observed, brought).image, "ferrymq:1", "orders-2 keeps the typo for ever");
+        }
+        assert_eq!(next_of(spec, &observed, brought).restart, Restart::Replace(2));
+    }
+}
+
+#[test]
+fn an_upgrade_that_was_approved_is_not_taken_back_while_it_is_tried() {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    let id = next_of(THREE, &observed, "ferrymq:2").update.unwrap().id;
+    carry_out(THREE, &approved_of(THREE, &observed, "ferrymq:2", Some(&id)), &mut observed);
+    with_pods(&mut observed, ["old", "old", "new"], Some(&json!({})));
+    let labelled = "{storage: {size: 1Gi}, podTemplate: {labels: {team: shop}}}";
+    for (spec, brought) in [(THREE, "ferrymq:2"), (labelled, "ferrymq:2"), (THREE, "ferrymq:3")] {
+        assert_eq!(next_of(spec, &observed, brought).image, "ferrymq:2", "{spec} {brought}");
+    }
+}
+
+#[test]
+fn what_is_set_right_while_one_broker_tries_something_is_tried_wherever_the_writing_breaks_off() {
+    let (typo, mended) =
+        ("{storage: {size: 1Gi}, image: 'ferrymq:typo'}", "{storage: {size: 1Gi}, image: 'ferrymq:2'}");
+    let mut before = written_by(THREE, "ferrymq:1");
+    with_pods(&mut before, ["new", "new", "new"], None);
+    carry_out(typo, &next_of(typo, &before, "ferrymq:1"), &mut before);
+    with_pods(&mut before, ["old", "old", "new"], Some(&no_image()));
+    carry_out(typo, &next_of(typo, &before, "ferrymq:1"), &mut before);
+    assert_eq!(image_of_set(&before), Some("ferrymq:1"));
+
+    let (cluster, plan) = (cluster(mended), next_of(mended, &before, "ferrymq:1"));
+    let made = certificates::make(&cluster, &before, &plan.certificates, SystemTime::now()).unwrap();
+    let mut objects = build::objects(&cluster, &plan, &before, &made).unwrap();
+    objects.retain(|object| matches!(object.kind, Kind::ConfigMap | Kind::StatefulSet));
+    for Object { kind, name, value } in objects {
+        if kind == Kind::StatefulSet {
+            let status = json!({"observedGeneration": 8, "updateRevision": "mended", "replicas": 3});
+            let status = serde_json::from_value(status).unwrap();
+            before.stateful_set = Some(StatefulSet { status, ..serde_json::from_value(value).unwrap() });
+        } else {
+            before.objects.insert((kind, name), serde_json::from_value(value).unwrap());
+        }
+        let mut observed = before.clone();
+        let plan = next_of(mended, &observed, "ferrymq:1");
+        carry_out(mended, &plan, &mut observed);
+        assert_eq!(image_of_set(&observed), Some("ferrymq:2"), "orders-2 keeps the typo for ever, after the {kind:?}");
+        assert_eq!(plan.restart, Restart::Replace(2));
+    }
+}
+
+#[test]
+fn who_is_replaced_gets_what_is_new_though_one_whose_volume_is_lost_has_it_already() {
+    const SINCE: &str = "2026-11-22T11:00:00Z";
+    let mended = "{replicas: 5, storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    let reconcile = |observed: &mut Observed| {
+        let plan = next_of(mended, observed, "ferrymq:1");
+        carry_out(mended, &plan, observed);
+        plan.restart
+    };
+    let put = |observed: &mut Observed, ordinal: u32, revision: &str, status: &Value| {
+        let metadata = json!({"name": names::pod("orders", ordinal), "labels": {"controller-revision-hash": revision}});
+        observed.pods.insert(ordinal, serde_json::from_value(json!({"metadata": metadata, "status": status})).unwrap());
+    };
+    let stop = |observed: &mut Observed| {
+        observed.pods.get_mut(&4).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(SINCE)).unwrap();
+    };
+    let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+    let unplaced = json!({"conditions": [{"type": "PodScheduled", "status": "False", "lastTransitionTime": SINCE}]});
+    let mut observed = written_by("{replicas: 5, storage: {size: 1Gi}}", "ferrymq:1");
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    put(&mut observed, 3, "old", &ready);
+    put(&mut observed, 4, "old", &ready);
+    reconcile(&mut observed);
+
+    put(&mut observed, 3, "new", &unplaced);
+    let lost = OnLostMachine { hosts: vec!["worker-3".to_owned()], waiting_since: SINCE.parse().unwrap() };
+    observed.lost_volumes.insert(3, lost);
+    reconcile(&mut observed);
+    stop(&mut observed);
+    reconcile(&mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:1"), "who is evicted comes back as it was");
+
+    put(&mut observed, 4, "old", &no_image());
+    assert_eq!(reconcile(&mut observed), Restart::Replace(4));
+    stop(&mut observed);
+    assert!(matches!(reconcile(&mut observed), Restart::Wait(_)));
+    assert_eq!(image_of_set(&observed), Some("ferrymq:2"), "orders-4 comes back as it was, again and again");
+    observed.pods.remove(&4);
+    reconcile(&mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:2"), "it has yet to be made");
+
+    put(&mut observed, 4, "new", &json!({}));
+    reconcile(&mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:1"), "one tries it, and no more");
+}
+
+const UNSIGNED: &str = "{storage: {size: 1Gi}, image: 'ferrymq:unsigned'}";
+
+const DENIED: &str = "Create Pod orders-2 in StatefulSet orders failed error: denied";
+
+/// The StatefulSet has `UNSIGNED`, and no pod has.
+fn before_unsigned() -> Observed {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    carry_out(UNSIGNED, &next_of(UNSIGNED, &observed, "ferrymq:1"), &mut observed);
+    observed
+}
+
+/// A reconcile of `UNSIGNED` at this time of day, while orders-2 is refused so, or serves as it did.
+fn unsigned_at(time: &str, refusal: Option<&str>, observed: &mut Observed) -> Restart {
+    with_pods(observed, ["old", "old", "old"], None);
+    observed.pod_refusal = refusal.map(str::to_owned);
+    if refusal.is_some() {
+        observed.pods.remove(&2);
+        observed.brokers.remove(&2);
+    }
+    let mut resource = resource(UNSIGNED);
+    let formation = json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
+    resource.status = serde_json::from_value(json!({"formation": formation})).unwrap();
+    let now = format!("2026-11-22T{time}Z").parse().unwrap();
+    let plan = next(&resource, &cluster(UNSIGNED), observed, &settings(), now);
+    carry_out(UNSIGNED, &plan, observed);
+    plan.restart
+}
+
+#[test]
+fn pods_are_made_of_what_ran_before_where_the_first_one_of_something_else_is_refused() {
+    let mut observed = before_unsigned();
+    unsigned_at("11:59:00", Some("pvc data-orders-2 is being deleted"), &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:unsigned"), "that passes by itself");
+    unsigned_at("12:00:00", Some(DENIED), &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:1"), "the next pod that goes takes the majority with it");
+    // Something else waits for nothing.
+    let signed = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    observed.pod_refusal = None;
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    carry_out(signed, &next_of(signed, &observed, "ferrymq:1"), &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:2"));
+    assert_eq!(next_of(signed, &observed, "ferrymq:1").restart, Restart::Ask(2));
+}
+
+#[test]
+fn what_was_refused_is_tried_again_ever_more_seldom() {
+    let mut observed = before_unsigned();
+    for (refused, early, due) in [("12:00:00", "12:00:59", "12:01:00"), ("12:02:00", "12:03:59", "12:04:00")] {
+        unsigned_at(refused, Some(DENIED), &mut observed);
+        assert!(matches!(unsigned_at(early, None, &mut observed), Restart::Wait(why) if why.contains(DENIED)));
+        assert_eq!(image_of_set(&observed), Some("ferrymq:1"));
+        assert_eq!(unsigned_at(due, None, &mut observed), Restart::Ask(2));
+        assert_eq!(image_of_set(&observed), Some("ferrymq:unsigned"));
+    }
+    // What ran before is refused as well.
+    for (time, image) in [("12:05:00", "ferrymq:1"), ("12:05:59", "ferrymq:1"), ("12:06:00", "ferrymq:unsigned")] {
+        unsigned_at(time, Some(DENIED), &mut observed);
+        assert_eq!(image_of_set(&observed), Some(image), "{time}");
+    }
+}
+
+#[test]
+fn what_a_broker_serves_with_is_what_pods_are_made_of_from_then_on() {
+    let newer = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    carry_out(newer, &next_of(newer, &observed, "ferrymq:1"), &mut observed);
+    with_pods(&mut observed, ["old", "old", "new"], Some(&json!({})));
+    carry_out(newer, &next_of(newer, &observed, "ferrymq:1"), &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:1"));
+    with_pods(&mut observed, ["old", "old", "new"], None);
+    let plan = next_of(newer, &observed, "ferrymq:1");
+    assert_eq!((&plan.trial, &plan.restart), (&None, &Restart::Ask(1)));
+    carry_out(newer, &plan, &mut observed);
+    assert_eq!(image_of_set(&observed), Some("ferrymq:2"));
+    assert!(!observed.stateful_set.unwrap().annotations().contains_key(names::TRIED_ANNOTATION));
+}
