@@ -196,21 +196,6 @@ where
     }
 }
 
-/// Reads something, also where the archive is away for a moment.
-pub(crate) async fn read_patiently<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
-where
-    F: Future<Output = Result<T, ArchiveError>>,
-{
-    let until = Instant::now() + PATIENCE;
-    loop {
-        match read().await {
-            Err(error) if is_passing(&error) && Instant::now() < until => {}
-            found => return found,
-        }
-        sleep(PAUSE).await;
-    }
-}
-
 /// It may be taken a moment later.
 pub(super) fn is_passing(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Destination(error) if error.trouble == Trouble::Failed)

@@ -20,7 +20,7 @@
 //! | `noted.rs` | how far each group's log was archived, noted for the next start |
 //! | `figures.rs` | [`ArchiveFigures`]: how it is with the archive |
 //! | `prune.rs` | what no backup needs goes |
-//! | `reading.rs` | a read of a restore, tried again where the archive is away for a moment |
+//! | `reading.rs` | a read, tried again where the archive is away for a moment |
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //!
@@ -50,11 +50,11 @@ use tokio::{sync::Mutex, time::timeout};
 
 pub(crate) use archiver::Archiver;
 pub(crate) use astray::Astray;
-pub(crate) use base::{digest, read_patiently};
+pub(crate) use base::digest;
 pub use figures::{ArchiveFigures, BackupState, BackupView, LAG_BOUNDS};
 pub(crate) use job::{Jobs, ShardBackup};
 pub(crate) use prune::prune;
-pub(crate) use reading::read_to_restore;
+pub(crate) use reading::{read_patiently, read_to_restore};
 pub(crate) use replay::{Replay, ReplayError};
 pub use source::RestoreTarget;
 pub(crate) use source::{Found, base_before, find_in};

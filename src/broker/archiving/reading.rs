@@ -1,18 +1,34 @@
-//! A read of a restore, from an archive that may be away for a moment.
+//! A read from an archive that may be away for a moment.
 
 use std::time::Duration;
 
 use ferrymq_archive::ArchiveError;
 use tokio::time::{Instant, sleep};
 
-use super::base::{PAUSE, is_passing};
+use super::base::{PATIENCE, PAUSE, is_passing};
 
-/// How long a read is tried again. Much less than for a backup: nobody is told meanwhile, and the address may be wrong.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a read of a restore is tried again. Much less than for a backup: nobody is told meanwhile, and the address may be
+/// wrong.
+const PATIENCE_TO_RESTORE: Duration = Duration::from_secs(15);
 
-/// Reads something for a restore, also where the archive is away for a moment. What is damaged, missing or refused is said at
-/// once.
+/// Reads something for a backup, also where the archive is away for some minutes.
+pub(crate) async fn read_patiently<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
+where
+    F: Future<Output = Result<T, ArchiveError>>,
+{
+    read_within(PATIENCE, read).await
+}
+
+/// Reads something for a restore, also where the archive is away for a moment.
 pub(crate) async fn read_to_restore<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
+where
+    F: Future<Output = Result<T, ArchiveError>>,
+{
+    read_within(PATIENCE_TO_RESTORE, read).await
+}
+
+/// Tries a read again for so long. What is damaged, missing or refused is said at once.
+async fn read_within<T, F>(patience: Duration, read: impl Fn() -> F) -> Result<T, ArchiveError>
 where
     F: Future<Output = Result<T, ArchiveError>>,
 {
@@ -20,7 +36,7 @@ where
     let mut failed: Option<Instant> = None;
     loop {
         match read().await {
-            Err(error) if is_passing(&error) && failed.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
+            Err(error) if is_passing(&error) && failed.get_or_insert_with(Instant::now).elapsed() < patience => {}
             found => return found,
         }
         sleep(PAUSE).await;
