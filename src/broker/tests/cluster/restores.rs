@@ -1,5 +1,7 @@
 //! Restores that something comes between.
 
+use std::path::PathBuf;
+
 use ferrymq_archive::{Archive, Base, Key, LogPart};
 use ferrymq_broker::{RestoreOrder, RestoreTarget};
 
@@ -11,15 +13,86 @@ use super::{
     *,
 };
 
+/// An archive, and the directory that it lies in.
+struct Store {
+    directory: TempDir,
+    archive: Archive,
+}
+
+impl Store {
+    fn new() -> Self {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path());
+        Self { directory, archive }
+    }
+
+    /// With the backup `nightly` of a cluster that had thirty messages, and is gone.
+    async fn with_nightly() -> Self {
+        let store = Self::new();
+        let (cluster, client) = with_thirty(&store.archive).await;
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+        store
+    }
+
+    /// The base that a backup has of shard 1.
+    async fn base_in(&self, backup: &str) -> Base {
+        let cuts = self.archive.backup(backup).await.unwrap().shards;
+        let cut = cuts.into_iter().find(|cut| cut.group == 1).unwrap();
+        self.archive.base(1, &cut.base).await.unwrap()
+    }
+
+    fn file(&self, object: &str) -> PathBuf {
+        self.directory.path().join(object)
+    }
+
+    /// Has an object be missing; one at a time.
+    fn set_aside(&self, object: &str) {
+        std::fs::rename(self.file(object), self.file("aside")).unwrap();
+    }
+
+    fn put_back(&self, object: &str) {
+        std::fs::rename(self.file("aside"), self.file(object)).unwrap();
+    }
+
+    /// To restore from, and how often it may be opened still: once, by whoever looks for the catalogue.
+    fn closed_to_shards(&self) -> (Archives, Arc<AtomicU64>) {
+        let may_open = Arc::new(AtomicU64::new(1));
+        let (from, left) = (self.archive.of("shop/orders"), may_open.clone());
+        let from = ArchiveOpener::new(move || {
+            let taken = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+            taken.map(|_| from.clone()).map_err(|_| "it is closed".to_owned())
+        });
+        (Archives { to: None, from: Some(from) }, may_open)
+    }
+}
+
+/// Why shards are not restored.
+fn problems(cluster: &Cluster) -> String {
+    cluster.node(0).restoration().map(|view| view.problems.join("; ")).unwrap_or_default()
+}
+
+/// What is listed as missing, once all shards are there.
+async fn missing_in(cluster: &Cluster) -> String {
+    until("all are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 0)).await;
+    cluster.node(0).restoration().unwrap().missing.join("; ")
+}
+
+/// That a cluster comes to serve the thirty messages.
+async fn has_thirty(cluster: &Cluster) {
+    cluster.all_serve().await;
+    for (number, name) in (0..).zip(QUEUES) {
+        assert_eq!(content(cluster, name, 10).await, of_queue(0..30, number), "{name}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_that_is_not_as_it_was_backed_up_is_named_also_after_a_restart() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (cluster, _client) = with_thirty(&archive).await;
-        back_up(&cluster, "true").await;
-        drop(cluster);
-        let mut forged = archive.backup("true").await.unwrap();
+        let store = Store::with_nightly().await;
+        let archive = &store.archive;
+        let mut forged = archive.backup("nightly").await.unwrap();
         let cut = forged.shards.iter_mut().find(|cut| cut.group == 1).unwrap();
         let digest = cut.digest.clone();
         // Of another state, in the same format.
@@ -37,10 +110,6 @@ async fn a_shard_that_is_not_as_it_was_backed_up_is_named_also_after_a_restart()
         });
         let archives = Archives { to: None, from: Some(from) };
         let mut cluster = restoring_with(1, archives, target.clone(), false).await;
-        let problems = |cluster: &Cluster| {
-            let view = cluster.node(0).restoration();
-            view.map(|view| view.problems.join("; ")).unwrap_or_default()
-        };
         until("a problem is told", || !problems(&cluster).is_empty()).await;
         let problem = problems(&cluster);
         assert!(problem.contains("shard 1 is not as it was backed up") && problem.contains(&digest), "{problem}");
@@ -52,7 +121,7 @@ async fn a_shard_that_is_not_as_it_was_backed_up_is_named_also_after_a_restart()
         until("it is looked at again", || opened.load(Ordering::Relaxed) >= before + 2).await;
         assert_eq!(problems(&cluster), problem);
         drop(cluster);
-        let cluster = restoring(1, &archive, target, true).await;
+        let cluster = restoring(1, archive, target, true).await;
         cluster.all_serve().await;
         let wanted = of_queue(0..30, 1);
         assert_eq!(content(&cluster, "b", wanted.len()).await, wanted);
@@ -63,12 +132,8 @@ async fn a_shard_that_is_not_as_it_was_backed_up_is_named_also_after_a_restart()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_is_restored_without_its_last_bases_begins_with_those_before_them() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (cluster, client) = with_thirty(&archive).await;
-        back_up(&cluster, "nightly").await;
-        drop(client);
-        drop(cluster);
+        let store = Store::with_nightly().await;
+        let archive = &store.archive;
         for cut in archive.backup("nightly").await.unwrap().shards {
             let base = archive.base(cut.group, &cut.base).await.unwrap();
             // Where nothing came behind the base, no restore needs the log, and a backup keeps none that is older.
@@ -79,11 +144,8 @@ async fn a_cluster_that_is_restored_without_its_last_bases_begins_with_those_bef
             // Another one, of which no part is there.
             archive.put_base(&Base { id: Base::id(base.index, u32::MAX), ..base }).await.unwrap();
         }
-        let cluster = restoring(1, &archive, RestoreTarget::Latest, true).await;
-        cluster.all_serve().await;
-        for (number, name) in (0..).zip(QUEUES) {
-            assert_eq!(content(&cluster, name, 10).await, of_queue(0..30, number), "{name}");
-        }
+        let cluster = restoring(1, archive, RestoreTarget::Latest, true).await;
+        has_thirty(&cluster).await;
     })
     .await;
 }
@@ -91,9 +153,9 @@ async fn a_cluster_that_is_restored_without_its_last_bases_begins_with_those_bef
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluster_that_is_archived_itself() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let cluster = archiving(1, &archive).await;
+        let store = Store::new();
+        let archive = &store.archive;
+        let cluster = archiving(1, archive).await;
         let mut client = with_queues(&cluster).await;
         all_archived(&cluster).await;
         client.publish("b", "kept").await;
@@ -104,7 +166,7 @@ async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluste
         // The beginning of the shard of b is damaged: all others are restored, and the cluster waits for that one.
         let parts = archive.log_from(2, 0).await.unwrap();
         assert!(parts.len() > 1, "{parts:?}");
-        std::fs::write(directory.path().join(archive.name_of_log(2, parts[0])), "damaged").unwrap();
+        std::fs::write(store.file(&archive.name_of_log(2, parts[0])), "damaged").unwrap();
 
         let to = archives_to(&archive.of("shop/orders/2")).to;
         let to = to.map(|to| Archiving { most_held_bytes: SEGMENT_BYTES, ..to });
@@ -119,29 +181,19 @@ async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluste
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_base_goes_on_with_the_part_that_could_not_be_read() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (cluster, client) = with_thirty(&archive).await;
-        back_up(&cluster, "nightly").await;
-        drop(client);
-        drop(cluster);
-        let cut = archive.backup("nightly").await.unwrap().shards.into_iter().find(|cut| cut.group == 1).unwrap();
-        let base = archive.base(1, &cut.base).await.unwrap();
+        let store = Store::with_nightly().await;
+        let archive = &store.archive;
+        let base = store.base_in("nightly").await;
         assert!(base.entry_parts > 0, "{base:?}");
         let [first, later] = [0, base.entry_parts].map(|number| archive.name_of_base_part(1, &base.id, number));
-        let aside = directory.path().join("aside");
-        std::fs::rename(directory.path().join(&later), &aside).unwrap();
+        store.set_aside(&later);
 
-        let cluster = restoring(1, &archive, RestoreTarget::Backup("nightly".into()), false).await;
-        let is_told = || cluster.node(0).restoration().is_some_and(|view| view.problems.join("; ").contains(&later));
-        until("the part is named", is_told).await;
+        let cluster = restoring(1, archive, RestoreTarget::Backup("nightly".into()), false).await;
+        until("the part is named", || problems(&cluster).contains(&later)).await;
         // Whoever began again would not get past it.
-        std::fs::remove_file(directory.path().join(first)).unwrap();
-        std::fs::rename(&aside, directory.path().join(&later)).unwrap();
-        cluster.all_serve().await;
-        for (number, name) in (0..).zip(QUEUES) {
-            assert_eq!(content(&cluster, name, 10).await, of_queue(0..30, number), "{name}");
-        }
+        std::fs::remove_file(store.file(&first)).unwrap();
+        store.put_back(&later);
+        has_thirty(&cluster).await;
     })
     .await;
 }
@@ -149,25 +201,17 @@ async fn a_base_goes_on_with_the_part_that_could_not_be_read() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_problem_that_is_over_after_a_restart_is_not_listed_as_missing() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (cluster, client) = with_thirty(&archive).await;
-        back_up(&cluster, "nightly").await;
-        drop(client);
-        drop(cluster);
-        let cut = archive.backup("nightly").await.unwrap().shards.into_iter().find(|cut| cut.group == 1).unwrap();
-        let part = archive.name_of_base_part(1, &cut.base, 0);
-        let aside = directory.path().join("aside");
-        std::fs::rename(directory.path().join(&part), &aside).unwrap();
+        let store = Store::with_nightly().await;
+        let archive = &store.archive;
+        let part = archive.name_of_base_part(1, &store.base_in("nightly").await.id, 0);
+        store.set_aside(&part);
 
-        let mut cluster = restoring(1, &archive, RestoreTarget::Backup("nightly".into()), false).await;
-        let is_told = || cluster.node(0).restoration().is_some_and(|view| view.problems.join("; ").contains(&part));
-        until("the part is named", is_told).await;
+        let mut cluster = restoring(1, archive, RestoreTarget::Backup("nightly".into()), false).await;
+        until("the part is named", || problems(&cluster).contains(&part)).await;
         cluster.stop(0).await;
-        std::fs::rename(&aside, directory.path().join(&part)).unwrap();
+        store.put_back(&part);
         cluster.start(0).await;
-        until("all are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 0)).await;
-        let missing = cluster.node(0).restoration().unwrap().missing;
+        let missing = missing_in(&cluster).await;
         assert!(missing.is_empty(), "{missing:?}");
     })
     .await;
@@ -177,21 +221,14 @@ async fn a_problem_that_is_over_after_a_restart_is_not_listed_as_missing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_others_have_what_it_has() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (cluster, client) = with_thirty(&archive).await;
+        let store = Store::new();
+        let archive = &store.archive;
+        let (cluster, client) = with_thirty(archive).await;
         all_archived(&cluster).await;
         drop(client);
         drop(cluster);
 
-        // Whoever looks for the catalogue opens the archive first; shards are read when they may be.
-        let may_open = Arc::new(AtomicU64::new(1));
-        let (from, left) = (archive.of("shop/orders"), may_open.clone());
-        let from = ArchiveOpener::new(move || {
-            let taken = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
-            taken.map(|_| from.clone()).map_err(|_| "it is closed".to_owned())
-        });
-        let archives = Archives { to: None, from: Some(from) };
+        let (archives, may_open) = store.closed_to_shards();
         let mut cluster = restoring_with(3, archives, RestoreTarget::Latest, false).await;
         let all_know = || cluster.nodes.iter().flatten().all(|node| node.restoration().is_some());
         until("every node has the catalogue", all_know).await;
@@ -210,10 +247,7 @@ async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_other
         cluster.start(2).await;
         cluster.start(0).await;
         until("the node is taken in", || cluster.node(0).membership().is_some()).await;
-        cluster.all_serve().await;
-        for (number, name) in (0..).zip(QUEUES) {
-            assert_eq!(content(&cluster, name, 10).await, of_queue(0..30, number), "{name}");
-        }
+        has_thirty(&cluster).await;
     })
     .await;
 }
@@ -223,9 +257,9 @@ async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_other
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_declared_by_then_is_restored_though_the_clock_of_who_led_the_catalogue_was_ahead() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let mut cluster = archiving(3, &archive).await;
+        let store = Store::new();
+        let archive = &store.archive;
+        let mut cluster = archiving(3, archive).await;
         cluster.stop(1).await;
         cluster.start_ahead(1, 2 * 3_600_000).await;
         cluster.all_healthy().await;
@@ -242,7 +276,7 @@ async fn what_was_declared_by_then_is_restored_though_the_clock_of_who_led_the_c
         let now = ferrymq_replication::task::time_of_day();
         drop(client);
         drop(cluster);
-        let cluster = super::backups::restored(1, &archive, RestoreTarget::Time(now)).await;
+        let cluster = super::backups::restored(1, archive, RestoreTarget::Time(now)).await;
         assert_eq!(content(&cluster, "late", 1).await, ["m"]);
     })
     .await;
@@ -254,11 +288,11 @@ async fn what_was_declared_by_then_is_restored_though_the_clock_of_who_led_the_c
 async fn an_archive_begins_when_most_brokers_say_that_it_does() {
     const HOUR: u64 = 3_600_000;
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
+        let store = Store::new();
+        let archive = &store.archive;
         let mut cluster = Cluster::unformed(3, SEGMENT_BYTES, Archives::default()).await;
         // No other broker archives.
-        cluster.archives = archives_to(&archive);
+        cluster.archives = archives_to(archive);
         cluster.stop(1).await;
         cluster.start_ahead(1, 2 * HOUR).await;
         cluster.node(0).form(cluster.formation()).await.unwrap();
@@ -277,9 +311,9 @@ async fn an_archive_begins_when_most_brokers_say_that_it_does() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_that_is_left_out_of_a_shard_is_listed_though_its_restore_broke_off() {
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let (mut cluster, client) = with_thirty(&archive).await;
+        let store = Store::new();
+        let archive = &store.archive;
+        let (mut cluster, client) = with_thirty(archive).await;
         back_up(&cluster, "early").await;
         drop(client);
         cluster.stop(0).await;
@@ -299,15 +333,13 @@ async fn all_that_is_left_out_of_a_shard_is_listed_though_its_restore_broke_off(
         let unreadable = Archive::new(archive.destination().clone(), archive.cluster(), Some(key));
         unreadable.put_log(LogPart { group: 1, first, term_before: 1, entries: Vec::new() }).await.unwrap();
 
-        let mut cluster = restoring(1, &archive, RestoreTarget::Backup("late".into()), true).await;
+        let mut cluster = restoring(1, archive, RestoreTarget::Backup("late".into()), true).await;
         let part = archive.name_of_log(1, first);
-        let is_told = || cluster.node(0).restoration().is_some_and(|view| view.problems.join("; ").contains(&part));
-        until("the part is named", is_told).await;
+        until("the part is named", || problems(&cluster).contains(&part)).await;
         cluster.stop(0).await;
-        std::fs::write(directory.path().join(&part), "damaged").unwrap();
+        std::fs::write(store.file(&part), "damaged").unwrap();
         cluster.start(0).await;
-        until("all are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 0)).await;
-        let missing = cluster.node(0).restoration().unwrap().missing.join("; ");
+        let missing = missing_in(&cluster).await;
         assert!(missing.contains(&id) && missing.contains(&part), "{missing}");
         assert!(missing.contains(&format!("all of the log of shard 1 from entry {first} on")), "{missing}");
     })
@@ -318,9 +350,9 @@ async fn all_that_is_left_out_of_a_shard_is_listed_though_its_restore_broke_off(
 async fn a_catalogue_that_is_larger_than_a_segment_is_restored() {
     const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
     in_time(async {
-        let directory = TempDir::new().unwrap();
-        let archive = archive_in(directory.path());
-        let cluster = archiving(1, &archive).await;
+        let store = Store::new();
+        let archive = &store.archive;
+        let cluster = archiving(1, archive).await;
         let mut client = cluster.client(0).await;
         let name = |number: u64| format!("{number:0250}");
         let last = SMALL_SEGMENT_BYTES / 250;
