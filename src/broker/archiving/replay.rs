@@ -38,6 +38,8 @@ pub(crate) struct Replay {
     pub(crate) base: Option<Base>,
     /// The parts of the log, by their first entries.
     firsts: Vec<u64>,
+    /// Parts before this entry may have been pruned while they were listed.
+    pruned_before: u64,
 }
 
 impl Replay {
@@ -57,7 +59,12 @@ impl Replay {
         {
             firsts.insert(0, first);
         }
-        Ok(Self { archive: archive.clone(), group, upto: source.upto, base, firsts })
+        let pruned_before = match source.upto {
+            // Where it ends is known.
+            Upto::Index(_) => 0,
+            Upto::Time(_) | Upto::Latest => pruned_before(archive, source).await?,
+        };
+        Ok(Self { archive: archive.clone(), group, upto: source.upto, base, firsts, pruned_before })
     }
 
     /// The first entry behind the base.
@@ -107,6 +114,7 @@ impl Replay {
         let Some((first, read)) = read else {
             return match self.upto {
                 Upto::Index(upto) => Some(Err(hole(upto.saturating_add(1)))),
+                _ if next < self.pruned_before => Some(Err(hole(self.pruned_before))),
                 // There was a log, or a base that is lost, when this source was chosen. How much is gone is not known.
                 _ if self.base.is_none() && self.firsts.is_empty() => Some(Err(hole(next.saturating_add(1)))),
                 Upto::Time(_) | Upto::Latest => None,
@@ -141,6 +149,30 @@ impl Replay {
     }
 }
 
+/// The entry before which the other cluster may have pruned log that a source needs; the archive had the log up to there. To be
+/// asked after the log was listed: who prunes withdraws the older bases first, and then removes the log before the oldest one that
+/// stays, in any order.
+async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, ArchiveError> {
+    let bases = read_to_restore(|| archive.bases(source.group)).await?;
+    if source.base.as_ref().is_some_and(|id| bases.contains(id)) {
+        return Ok(0);
+    }
+    let (mut oldest, mut before): (Option<&String>, u64) = (None, 0);
+    for id in &bases {
+        // Of several at one index any may be the one that a backup needs.
+        if oldest.is_some_and(|oldest| Base::index_in(oldest) != Base::index_in(id)) {
+            break;
+        }
+        let base = match read_to_restore(|| archive.base(source.group, id)).await {
+            Err(error) if error.is_lost() => continue,
+            base => base?,
+        };
+        oldest = Some(id);
+        before = before.max(base.gap.map_or(base.log_from, |gap| gap.from));
+    }
+    Ok(before)
+}
+
 /// The part that begins before a base's log, and has the entry behind that base all the same: the base came into the archive
 /// when the next leader had looked there, and that one had the log still.
 async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, ArchiveError> {
@@ -159,6 +191,25 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+
+    /// A base of shard 7 that was made when all of the log was archived.
+    fn base_at(index: u64) -> Base {
+        Base {
+            group: 7,
+            id: Base::id(index, 1),
+            term: 1,
+            index,
+            last_command: None,
+            complete_from: index,
+            complete_at: index,
+            log_from: index + 1,
+            gap: None,
+            earlier_gap_at: None,
+            entry_parts: 0,
+            state_parts: 0,
+            bytes: 0,
+        }
+    }
 
     /// What a backup says of itself may be damaged, or somebody else's.
     #[tokio::test]
@@ -192,6 +243,35 @@ mod tests {
         }
     }
 
+    /// The other cluster removes several parts at a time, and has archived nothing behind the base that stays.
+    #[tokio::test]
+    async fn a_log_whose_last_parts_are_pruned_already_is_not_taken_for_all_of_it() {
+        let directory = TempDir::new().unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        for first in [0, 3, 6] {
+            let entries = vec![Entry { term: 1, time: 1, command: None }; 3];
+            archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
+        }
+        archive.put_base(&base_at(8)).await.unwrap();
+        for is_pruned in [false, true] {
+            if is_pruned {
+                archive.remove_log(7, 6).await.unwrap();
+            }
+            // From the beginning, and by an attempt that goes on with an earlier one.
+            for (upto, next) in [(Upto::Latest, 0), (Upto::Time(5), 0), (Upto::Latest, 4), (Upto::Latest, 6)] {
+                let source = ShardSource { group: 7, base: None, upto, digest: None };
+                let replay = Replay::open(&archive, &source).await.unwrap();
+                let parts: Vec<_> = replay.parts(next).collect().await;
+                match parts.last() {
+                    Some(Ok(part)) if !is_pruned => assert_eq!(part.next(), 9),
+                    Some(Err(ReplayError::Hole { from: 6, before: 9, .. })) if is_pruned => {}
+                    _ => panic!("{parts:?}"),
+                }
+            }
+        }
+    }
+
     /// A leader that had lost its place wrote the first one late, over a base behind which another one had gone on.
     #[tokio::test]
     async fn no_entry_comes_twice_where_a_part_lies_inside_an_earlier_one() {
@@ -214,21 +294,7 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let place = Place::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
-        let base = Base {
-            group: 7,
-            id: Base::id(6, 1),
-            term: 1,
-            index: 6,
-            last_command: None,
-            complete_from: 6,
-            complete_at: 6,
-            log_from: 7,
-            gap: Some(Gap { from: 3, complete_until: 2 }),
-            earlier_gap_at: None,
-            entry_parts: 0,
-            state_parts: 0,
-            bytes: 0,
-        };
+        let base = Base { gap: Some(Gap { from: 3, complete_until: 2 }), ..base_at(6) };
         archive.put_base(&base).await.unwrap();
         let source = ShardSource { group: 7, base: Some(base.id), upto: Upto::Latest, digest: None };
         for (first, next, wanted) in [(0, 3, vec![]), (3, 10, vec![(7, 10)]), (10, 12, vec![(7, 10), (10, 12)])] {
