@@ -195,6 +195,22 @@ impl Catalogue {
         })
     }
 
+    /// Whether a shard that has all of its mirrors may count as restored, after which nobody knows any more where it came from.
+    /// One that is only where it was made waits for all others: until clients are let in it has nothing that the archive has not,
+    /// and is made anew where that node loses its volume.
+    pub(crate) fn may_count_as_restored(&self, shard: u32) -> bool {
+        let Some(restoration) = self.restoration.as_ref().filter(|it| it.left.contains_key(&shard)) else {
+            return false;
+        };
+        !self.records.shards.get(&shard).is_some_and(is_only_at_its_maker)
+            || restoration.left.keys().all(|other| self.waits_for_the_rest(*other))
+    }
+
+    /// Whether a shard that does not count as restored yet has all that it is to have, and only waits for others.
+    pub(crate) fn waits_for_the_rest(&self, shard: u32) -> bool {
+        self.records.shards.get(&shard).is_some_and(|record| record.begun && is_only_at_its_maker(record))
+    }
+
     /// A shard has all that it had, on all nodes that are to hold it.
     pub(super) fn shard_restored(&mut self, shard: u32) -> Answer {
         if let Some(restoration) = &mut self.restoration {
@@ -227,6 +243,11 @@ impl Catalogue {
     pub(crate) fn source_of(&self, shard: u32) -> Option<&ShardSource> {
         self.restoration.as_ref()?.left.get(&shard)
     }
+}
+
+/// Whether a shard has one mirror, on the node that makes it. One that was moved is not made anew where its node is lost.
+fn is_only_at_its_maker(shard: &ShardRecord) -> bool {
+    shard.mirrors == 1 && shard.placed_on == shard.first_voters
 }
 
 #[cfg(test)]
@@ -368,6 +389,30 @@ mod tests {
         assert!(!machine.catalogue.is_restoring());
         let restoration = machine.catalogue.restoration.unwrap();
         assert!(restoration.problems.is_empty() && restoration.missing == ["some of it"]);
+    }
+
+    #[test]
+    fn shards_with_one_mirror_count_as_restored_last() {
+        let (mut machine, _) = CatalogueMachine::new();
+        apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 3))));
+        let catalogue = &mut machine.catalogue;
+        let left = catalogue.restoration.clone().unwrap().left;
+        let (alone, mirrored): (Vec<u32>, Vec<u32>) =
+            left.into_keys().partition(|shard| catalogue.records.shards[shard].mirrors == 1);
+        for shard in &alone[1..] {
+            catalogue.apply(Command::ShardBegun { shard: *shard });
+        }
+        for shard in mirrored {
+            assert!(catalogue.may_count_as_restored(shard) && !catalogue.may_count_as_restored(alone[1]));
+            catalogue.apply(Command::ShardRestored { shard });
+        }
+        assert!(!catalogue.may_count_as_restored(alone[1]), "another one with one mirror is still being made");
+        catalogue.apply(Command::ShardBegun { shard: alone[0] });
+        for shard in alone {
+            assert!(catalogue.may_count_as_restored(shard));
+            catalogue.apply(Command::ShardRestored { shard });
+        }
+        assert!(!catalogue.is_restoring());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{
 
 use super::{Inner, reconfigure::CatalogueMembers};
 use crate::{
-    catalogue::{CATALOGUE_GROUP, Catalogue, Restoration},
+    catalogue::{CATALOGUE_GROUP, Catalogue},
     identity::formed_as,
     link::{Call, Reply, ShardReport, decode, encode},
 };
@@ -54,16 +54,28 @@ pub struct RestorationView {
 }
 
 impl RestorationView {
-    pub(super) fn of(restoration: &Restoration) -> Self {
-        let problem = |(shard, problem): (&u32, &String)| format!("shard {shard}: {problem}");
-        Self {
+    pub(super) fn of(catalogue: &Catalogue) -> Option<Self> {
+        let restoration = catalogue.restoration.as_ref()?;
+        let left = restoration.left.keys().filter(|shard| !catalogue.waits_for_the_rest(**shard)).count();
+        // Until the catalogue has noted the last one, no client is let in.
+        let left = left.max(usize::from(catalogue.is_restoring()));
+        let (mut problems, mut missing) = (Vec::new(), restoration.missing.clone());
+        for (shard, problem) in &restoration.problems {
+            // Nothing holds up one that has had a leader: that is what it has gone on without.
+            if catalogue.records.shards.get(shard).is_some_and(|record| record.begun) {
+                missing.push(problem.clone());
+            } else {
+                problems.push(format!("shard {shard}: {problem}"));
+            }
+        }
+        Some(Self {
             folder: restoration.cluster.clone(),
             what: restoration.what.clone(),
             shards: restoration.shards,
-            left: u32::try_from(restoration.left.len()).unwrap_or(u32::MAX),
-            problems: restoration.problems.iter().map(problem).collect(),
-            missing: restoration.missing.clone(),
-        }
+            left: u32::try_from(left).unwrap_or(u32::MAX),
+            problems,
+            missing,
+        })
     }
 }
 

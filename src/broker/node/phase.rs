@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::Inner;
+use super::{Inner, RestorationView};
 use crate::catalogue::Catalogue;
 
 /// How long a node that starts waits for shards without a leader before it serves the others.
@@ -49,7 +49,7 @@ impl Inner {
         }
         let own = self.id();
         let known = self.catalogue(|catalogue| catalogue.is_formed() && catalogue.records.nodes.contains_key(&own));
-        let restoring = self.catalogue(|catalogue| catalogue.restoration.as_ref().map(|it| (it.left.len(), it.shards)));
+        let restoring = self.catalogue(|catalogue| RestorationView::of(catalogue).map(|it| (it.left, it.shards)));
         let is_current = self.catalogue.get().is_some_and(|open| open.currency.is_current());
         let not_yet = |message: String| {
             let is_new = self.came_without_cluster && !self.was_ready.load(Ordering::Relaxed);

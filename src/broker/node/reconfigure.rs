@@ -96,7 +96,7 @@ impl Inner {
             let is_as_placed = view.has_members(&record.placed_on, &BTreeSet::new());
             if is_as_placed
                 && is_whole(&view, |node| self.reaches(node))
-                && matches!(self.catalogue(|catalogue| catalogue.source_of(shard).is_some()), Ok(true))
+                && matches!(self.catalogue(|catalogue| catalogue.may_count_as_restored(shard)), Ok(true))
             {
                 let this = this.clone();
                 self.spawn(async move {

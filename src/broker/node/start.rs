@@ -427,7 +427,7 @@ impl Node {
     /// How far the cluster is with what it begins with, where that is what another one had.
     #[must_use]
     pub fn restoration(&self) -> Option<RestorationView> {
-        self.0.catalogue(|catalogue| catalogue.restoration.as_ref().map(RestorationView::of)).ok().flatten()
+        self.0.catalogue(RestorationView::of).ok().flatten()
     }
 
     /// Removes a backup, and what no other needs; success where it is not there. Where it is said what it was made for, one

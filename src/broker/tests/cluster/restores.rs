@@ -252,6 +252,38 @@ async fn a_cluster_is_restored_though_a_broker_loses_its_volume_before_the_other
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_with_one_mirror_is_restored_again_where_its_volume_is_lost_while_others_are_not_there_yet() {
+    in_time(async {
+        let store = Store::new();
+        let archive = &store.archive;
+        let cluster = archiving(3, archive).await;
+        let mut client = cluster.client(0).await;
+        // Each broker gets one of them.
+        for name in QUEUES {
+            client.session.declare_queue(QueueDeclaration { mirrors: Some(1), ..queue(name) }).await.unwrap();
+        }
+        super::backups::publish(&mut client, 0..30).await;
+        cluster.all_healthy().await;
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+        // Of a shard with three mirrors.
+        let part = archive.name_of_base_part(1, &store.base_in("nightly").await.id, 0);
+        store.set_aside(&part);
+
+        let mut cluster = restoring(3, archive, RestoreTarget::Backup("nightly".into()), false).await;
+        until("the part is named", || problems(&cluster).contains(&part)).await;
+        until("all but one are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 1)).await;
+        cluster.lose_data(1).await;
+        cluster.start(1).await;
+        until("the node is taken in", || cluster.node(1).membership().is_some()).await;
+        store.put_back(&part);
+        has_thirty(&cluster).await;
+    })
+    .await;
+}
+
 /// The feature is for the clock.
 #[cfg(feature = "simulation")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
