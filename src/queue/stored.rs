@@ -99,6 +99,12 @@ impl Queue {
         self.runs.last_run()
     }
 
+    /// When the last message came, in milliseconds since 1970; none where the queue is empty.
+    #[must_use]
+    pub fn last_time(&self) -> Option<u64> {
+        self.runs.last_time()
+    }
+
     /// The first message that came at this time (milliseconds since 1970) or after it; where there is none, the next one
     /// that there will be. Messages that came together have one time.
     #[must_use]

@@ -124,14 +124,21 @@ impl Inner {
             found.collect::<Vec<_>>()
         });
         let time = self.time();
+        // Else all of a backup that is older than the retention would go before anybody can read it:
+        // docs/decisions/0029-the-age-of-a-restored-log.md.
+        let by_last_message = self.settings.restore_from.is_some()
+            && matches!(self.catalogue(|catalogue| catalogue.restoration.is_some()), Ok(true));
         for (queue, shard, kept) in bounded.unwrap_or_default() {
             let Some(replica) = self.replica(shard).filter(|replica| replica.takes_upkeep()) else {
                 continue;
             };
-            let before = kept.age.zip(time).map(|(age, now)| now.saturating_sub(age));
             let surplus = {
                 let state = replica.group.machine();
-                state.machine().queue(queue).and_then(|queue| queue.surplus(time.unwrap_or(0), before, kept.bytes))
+                state.machine().queue(queue).and_then(|log| {
+                    let last = if by_last_message { log.last_time() } else { None };
+                    let before = kept.age.zip(time).map(|(age, now)| now.min(last.unwrap_or(now)).saturating_sub(age));
+                    log.surplus(time.unwrap_or(0), before, kept.bytes)
+                })
             };
             if let Some(upto) = surplus {
                 tracing::debug!(shard, queue, upto, "a log is trimmed");

@@ -1,5 +1,6 @@
 //! A shard of a new cluster, made of what an archive has.
 
+mod overdue;
 mod progress;
 
 use std::{
@@ -148,7 +149,7 @@ impl Inner {
         }
     }
 
-    /// Takes all that the archive has of a shard; gives what is left out.
+    /// Takes all that the archive has of a shard; gives what is left out, or is about to go.
     async fn try_restore(
         &self,
         replica: &Replica,
@@ -214,6 +215,7 @@ impl Inner {
                 leave_out(RestoreError::Different { shard, index, now, then: then.clone() })?;
             }
         }
+        left_out.extend(self.overdue_in(replica));
         Ok(left_out)
     }
 

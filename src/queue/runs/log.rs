@@ -16,6 +16,11 @@ impl Runs {
         run.and_then(|run| self.next(run.first)).unwrap_or(self.last + 1)
     }
 
+    /// When the last run came, where there is one.
+    pub(crate) fn last_time(&self) -> Option<u64> {
+        self.runs.last_that(|run| run.live > 0).map(|run| run.time)
+    }
+
     /// The first message of the first run that came at this time or after it. Where the clocks of leaders differed, times
     /// may go back by as much, and so may the answer.
     pub(crate) fn at_time(&self, time: u64) -> u64 {

@@ -410,3 +410,62 @@ async fn a_catalogue_that_is_larger_than_a_segment_is_restored() {
     })
     .await;
 }
+
+/// The feature is for the clock.
+#[cfg(feature = "simulation")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_is_older_than_its_retention_is_named_and_stays_while_the_cluster_is_to_be_restored() {
+    use ferrymq_core::LogDeclaration;
+
+    const HOUR: u64 = 3_600_000;
+
+    async fn messages(client: &Client, name: &str) -> u64 {
+        client.session.check_queue(&QueueName::new(name.to_owned()).unwrap()).await.unwrap().messages
+    }
+
+    async fn until_trimmed(client: &Client, name: &str, to: u64) {
+        while messages(client, name).await > to {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    in_time(async {
+        let store = Store::new();
+        let cluster = archiving(1, &store.archive).await;
+        let mut client = cluster.client(0).await;
+        let for_an_hour = LogDeclaration { age: Some(Duration::from_millis(HOUR)), bytes: None };
+        for (name, kept) in [("old", for_an_hour), ("small", LogDeclaration { age: None, bytes: Some(1) })] {
+            client.session.declare_queue(QueueDeclaration { log: Some(kept), ..queue(name) }).await.unwrap();
+        }
+        client.publish("old", "m").await;
+        client.all_confirmed().await;
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+
+        let (archives, may_open) = store.closed_to_shards();
+        let mut cluster = restoring_with(1, archives, RestoreTarget::Backup("nightly".into()), false).await;
+        cluster.stop(0).await;
+        may_open.store(u64::MAX, Ordering::Relaxed);
+        cluster.start_ahead(0, 2 * HOUR).await;
+        let missing = missing_in(&cluster).await;
+        assert!(missing.contains("older than their retention") && missing.contains("1 of 1 in 'old'"), "{missing}");
+        cluster.all_serve().await;
+        let mut client = cluster.client(0).await;
+        // Whoever trims this one looks at the other in the same turn.
+        for _ in 0..2 {
+            client.publish("small", "m").await;
+            client.all_confirmed().await;
+        }
+        until_trimmed(&client, "small", 1).await;
+        assert_eq!(messages(&client, "old").await, 1);
+        drop(client);
+
+        cluster.stop(0).await;
+        cluster.archives.from = None;
+        cluster.start_ahead(0, 2 * HOUR).await;
+        cluster.all_serve().await;
+        until_trimmed(&cluster.client(0).await, "old", 0).await;
+    })
+    .await;
+}

@@ -164,7 +164,10 @@ fn print(directory: &Path, place: &Place, name: &str, made: &RestorationView) ->
     let root = place.root().display();
     let mut text = format!("{what} of {folder} is restored in {root}: {shards} shards\n");
     if !missing.is_empty() {
-        text.push_str(&format!("\nleft out, as it is damaged or missing:\n  {}\n", missing.join("\n  ")));
+        text.push_str(&format!(
+            "\nleft out, as it is damaged or missing, or past its retention:\n  {}\n",
+            missing.join("\n  ")
+        ));
     }
     text.push_str(&format!(
         "\nIt is a cluster of one broker. To serve it on this machine, with a MessageQueue of the name {name} in the file:\n\

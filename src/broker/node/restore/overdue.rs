@@ -1,0 +1,44 @@
+//! Messages of restored logs that are older by now than their retention.
+
+use ferrymq_queue::QueueId;
+
+use crate::{node::Inner, shard::Replica};
+
+/// Logs of a shard that are named.
+const NAMED: usize = 5;
+
+impl Inner {
+    /// What a shard that was just restored has of such messages, as a sentence; none where it has none.
+    pub(super) fn overdue_in(&self, replica: &Replica) -> Option<String> {
+        let logs = self.catalogue(|catalogue| {
+            let queues = catalogue.queues_of_shard(replica.group.id()).into_iter().filter_map(QueueId::new);
+            let logs = queues.filter_map(|id| {
+                let (age, (host, name, _)) = (catalogue.log(id)?.age?, catalogue.queue_by_id(id)?);
+                Some((id, age, format!("'{name}' in vhost '{host}'")))
+            });
+            logs.collect::<Vec<_>>()
+        });
+        let (logs, now) = (logs.ok()?, replica.group.time());
+        let mut overdue: Vec<String> = Vec::new();
+        for (id, age, name) in logs {
+            let state = replica.group.machine();
+            let Some(log) = state.machine().queue(id) else { continue };
+            let Some(upto) = log.surplus(now, Some(now.saturating_sub(age)), None) else { continue };
+            let count = |last: u64| last.saturating_add(1).saturating_sub(log.first());
+            overdue.push(format!("{} of {} in {name}", count(upto), count(log.last())));
+        }
+        if overdue.is_empty() {
+            return None;
+        }
+        let more = overdue.len().saturating_sub(NAMED);
+        overdue.truncate(NAMED);
+        if more > 0 {
+            overdue.push(format!("and some in {more} more logs"));
+        }
+        Some(format!(
+            "messages are restored that are older than their retention, and go once something is published to their log, \
+             or the brokers run without spec.restoreFrom: {}",
+            overdue.join(", ")
+        ))
+    }
+}
