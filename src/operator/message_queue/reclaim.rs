@@ -187,7 +187,7 @@ fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
 }
 
 /// Whether a claim was found to have a volume that may be of another cluster.
-fn is_in_doubt(claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn is_in_doubt(claim: &PersistentVolumeClaim) -> bool {
     claim.annotations().contains_key(FOREIGN_ANNOTATION)
 }
 
@@ -291,7 +291,7 @@ fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> boo
 
 /// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
 /// named by somebody.
-fn was_given(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn was_given(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let was_there = is_older(claim, resource) || !claim.annotations().contains_key(CHOSEN_ANNOTATION);
     spec.data_source.is_some() || spec.data_source_ref.is_some() || (spec.volume_name.is_some() && was_there)

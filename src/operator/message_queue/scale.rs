@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, restart, shrink, volumes},
+    message_queue::{dereference::Observed, majority, reclaim, restart, shrink, volumes},
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -194,18 +194,22 @@ fn clear(observed: &Observed, members: &BTreeSet<u32>) -> Option<Step> {
 }
 
 /// A volume of this ordinal or a later one, which was made for a broker that never came in and that nobody asks for any more. One
-/// that is older than the `MessageQueue` is of an earlier cluster, and was kept. Only where the brokers that there are to be have
-/// all that there is: what they say is of now then, and not of a time before somebody came in.
+/// that is older than the `MessageQueue` is of an earlier cluster, and was kept; one that was given, or is in doubt, may hold
+/// another cluster. Only where the brokers that there are to be have all that there is: what they say is of now then, and not of a
+/// time before somebody came in.
 fn clear_unused(wanted: u32, first: u32, observed: &Observed, view: &ClusterStatus) -> Option<Step> {
     #[cfg(test)]
     if crate::model::Flaw::LeaveVolumes.is_set() {
         return None;
     }
-    let since = observed.resource.as_ref()?.creation_timestamp()?;
+    let resource = observed.resource.as_ref()?;
+    let since = resource.creation_timestamp()?;
     let is_whole = view.shards.iter().all(|shard| shard.healthy) && (0..wanted).all(|ordinal| observed.serves(ordinal));
     let unused = observed.claims.range(first..).find(|(ordinal, claim)| {
         claim.metadata.deletion_timestamp.is_none()
             && claim.creation_timestamp().is_some_and(|made| made > since)
+            && !reclaim::was_given(resource, claim)
+            && !reclaim::is_in_doubt(claim)
             && !observed.pods.contains_key(ordinal)
     });
     unused.filter(|_| is_whole).map(|(ordinal, _)| Step::Clear(*ordinal))
@@ -350,6 +354,27 @@ mod tests {
         assert_eq!(decided(3, later, true), Step::None, "its pod stops first");
         assert_eq!(decided(4, later, false), Step::None, "its pod is yet to be made");
         assert_eq!(decided(3, "2026-11-21T12:00:00Z", false), Step::None, "somebody kept it of an earlier cluster");
+    }
+
+    #[test]
+    fn a_volume_that_may_be_of_another_cluster_stays_when_nobody_asks_for_its_broker_any_more() {
+        let mut resource = resource("{storage: {size: 1Gi}}");
+        resource.metadata.creation_timestamp = serde_json::from_value(json!("2026-11-22T12:00:00Z")).unwrap();
+        let mut observed = Observed { resource: Some(resource), ..rolling(["new", "new", "new"]) };
+        let chosen = "pv.kubernetes.io/bound-by-controller";
+        let bound = json!({"volumeName": "v"});
+        let cloned = json!({"volumeName": "v", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
+        for (annotations, spec, step) in [
+            (json!({chosen: "yes"}), &bound, Step::Clear(3)),
+            (json!({}), &bound, Step::None),
+            (json!({chosen: "yes"}), &cloned, Step::None),
+            (json!({chosen: "yes", "ferrymq.io/may-be-foreign": "true"}), &bound, Step::None),
+        ] {
+            let metadata = json!({"creationTimestamp": "2026-11-22T12:05:00Z", "annotations": annotations});
+            let claim = json!({"metadata": metadata, "spec": spec});
+            observed.claims.insert(3, serde_json::from_value(claim.clone()).unwrap());
+            assert_eq!(decide(&wanted(3), &observed).step, step, "{claim}");
+        }
     }
 
     #[test]
