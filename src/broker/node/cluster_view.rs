@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Inner, reconfigure::CatalogueMembers};
+use super::{Inner, reconfigure::CatalogueMembers, restore::is_only_overdue};
 use crate::{
     catalogue::{CATALOGUE_GROUP, Catalogue},
     identity::formed_as,
@@ -49,7 +49,7 @@ pub struct RestorationView {
     pub left: u32,
     /// Why some are not, or what is left out of them, a sentence each.
     pub problems: Vec<String>,
-    /// What was left out, a sentence each.
+    /// What was left out, and behind it what is past its retention, a sentence each.
     pub missing: Vec<String>,
 }
 
@@ -62,12 +62,15 @@ impl RestorationView {
         let (mut problems, mut missing) = (Vec::new(), restoration.missing.clone());
         for (shard, problem) in &restoration.problems {
             // Nothing holds up one that has had a leader: that is what it has gone on without.
-            if catalogue.records.shards.get(shard).is_some_and(|record| record.begun) {
+            let has_begun = catalogue.records.shards.get(shard).is_some_and(|record| record.begun);
+            if has_begun || is_only_overdue(problem) {
                 missing.push(problem.clone());
             } else {
                 problems.push(format!("shard {shard}: {problem}"));
             }
         }
+        // What is lost comes first: the operator shows only so many.
+        missing.sort_by_key(|sentence| is_only_overdue(sentence));
         Some(Self {
             folder: restoration.cluster.clone(),
             what: restoration.what.clone(),
@@ -305,6 +308,35 @@ pub(super) fn shard_view(id: u32, placed_on: BTreeSet<u64>, led: Option<&Led>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalogue::{Restoration, ShardRecord, ShardSource, Upto};
+
+    /// It is told before the shard has a leader, and `ferrymq ctl restore` gives up at the first problem of a directory.
+    #[test]
+    fn messages_past_their_retention_are_no_problem_of_a_restore_and_are_listed_behind_what_is_lost() {
+        let overdue = "messages are restored that are older than their retention, and go: 1 of 1 in 'old' in vhost '/'";
+        let lost = format!("all of the log of shard 2 from entry 7 on is left out; {overdue}");
+        let mut catalogue = Catalogue::default();
+        let alone = BTreeSet::from([1]);
+        let record =
+            ShardRecord { mirrors: 1, first_voters: alone.clone(), begun: false, placed_on: alone, preferred: 1 };
+        catalogue.records.shards.extend([(1, record.clone()), (2, record)]);
+        let source = |group| (group, ShardSource { group, base: None, upto: Upto::Latest, digest: None });
+        catalogue.restoration = Some(Restoration {
+            cluster: "shop/orders/old".into(),
+            what: "the latest".into(),
+            allow_partial: true,
+            shards: 2,
+            left: BTreeMap::from([source(1), source(2)]),
+            missing: Vec::new(),
+            problems: BTreeMap::from([(1, overdue.to_owned()), (2, lost.clone())]),
+        });
+        let view = RestorationView::of(&catalogue).unwrap();
+        assert_eq!(view.problems, [format!("shard 2: {lost}")]);
+        assert_eq!(view.missing, [overdue]);
+
+        catalogue.records.shards.get_mut(&2).unwrap().begun = true;
+        assert_eq!(RestorationView::of(&catalogue).unwrap().missing, [lost.as_str(), overdue]);
+    }
 
     /// One node had the shard, two others are to have it as well, and whoever changes that is gone.
     #[test]

@@ -14,6 +14,7 @@ use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
+pub(super) use self::overdue::is_only_overdue;
 use self::progress::Progress;
 use super::Inner;
 use crate::{
@@ -98,7 +99,9 @@ impl Inner {
                     }
                     let problem = restored.map_or_else(|error| error.to_string(), |left_out| left_out.join("; "));
                     progress.ended(replica.group.refilled_to(), !problem.is_empty());
-                    if !problem.is_empty() {
+                    if is_only_overdue(&problem) {
+                        tracing::warn!(shard, problem, "the shard has messages that are past their retention");
+                    } else if !problem.is_empty() {
                         tracing::warn!(shard, problem, done, "not all of the shard is restored");
                     }
                     // Also where there is none: one that stayed in the catalogue would be listed as missing.
@@ -215,6 +218,7 @@ impl Inner {
                 leave_out(RestoreError::Different { shard, index, now, then: then.clone() })?;
             }
         }
+        // Last: see `is_only_overdue`.
         left_out.extend(self.overdue_in(replica));
         Ok(left_out)
     }

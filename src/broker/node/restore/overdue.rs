@@ -6,6 +6,14 @@ use crate::{node::Inner, shard::Replica};
 
 /// Logs of a shard that are named.
 const NAMED: usize = 5;
+/// How the sentence about such messages begins. The catalogue keeps it among the problems of shards, and it is known by this.
+const OVERDUE: &str = "messages are restored that are older than their retention";
+
+/// Whether all that was told of a shard is that it has such messages: it lacks nothing then, and nothing holds it up. What is left
+/// out is told before them.
+pub(in crate::node) fn is_only_overdue(told: &str) -> bool {
+    told.starts_with(OVERDUE)
+}
 
 impl Inner {
     /// What a shard that was just restored has of such messages, as a sentence; none where it has none.
@@ -36,8 +44,7 @@ impl Inner {
             overdue.push(format!("and some in {more} more logs"));
         }
         Some(format!(
-            "messages are restored that are older than their retention, and go once something is published to their log, \
-             or the brokers run without spec.restoreFrom: {}",
+            "{OVERDUE}, and go once something is published to their log, or the brokers run without spec.restoreFrom: {}",
             overdue.join(", ")
         ))
     }
