@@ -85,6 +85,11 @@ impl Peer {
         self.level().is_some()
     }
 
+    /// Whether no lane is open. A node that answers on any of them runs, though it may be out of reach.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.lanes.iter().all(|lane| lane.lock().unwrap_or_else(PoisonError::into_inner).is_none())
+    }
+
     /// The highest level that it supports, where it is within reach.
     pub(crate) fn level(&self) -> Option<u32> {
         self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|open| open.level)

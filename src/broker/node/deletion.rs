@@ -229,12 +229,12 @@ impl Inner {
         });
     }
 
-    /// Nodes whose sessions are over: those that are given up, and those that were out of reach the last time already.
+    /// Nodes whose sessions are over: those that are given up, and those that were silent the last time already.
     /// Only who leads the catalogue judges that, and only while a majority follows it: who is cut off from all others would
     /// take each of them for lost, and delete their queues as soon as it reaches them again.
     pub(super) async fn lost_nodes(&self, away_before: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let away: BTreeSet<NodeId> = if self.leads_a_majority().await {
-            let peers = self.links.peers().into_iter().filter(|(_, peer)| !peer.is_reachable());
+            let peers = self.links.peers().into_iter().filter(|(_, peer)| peer.is_silent());
             peers.map(|(node, _)| node).collect()
         } else {
             BTreeSet::new()
@@ -259,12 +259,64 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use bytes::BytesMut;
+    use std::collections::HashMap;
+
+    use bytes::{Bytes, BytesMut};
     use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
+    use ferrymq_replication::Lane;
     use futures::FutureExt as _;
+    use tokio::net::TcpListener;
 
     use super::*;
-    use crate::node::fixture::leader;
+    use crate::{
+        link::{Hello, Peer, Receive, listen},
+        node::fixture::{catalogue_of, leader, node},
+    };
+
+    /// Node 2, to which only the lane of heartbeats is open.
+    struct OneLane;
+
+    impl Receive for OneLane {
+        fn greet(&self, hello: &Hello) -> Result<Hello, String> {
+            if hello.lane == 1 { Ok(Hello { node: 2, ..Hello::default() }) } else { Err("broken".into()) }
+        }
+
+        async fn raft(&self, _: u32, _: Bytes) -> Result<Bytes, String> {
+            Ok(Bytes::new())
+        }
+
+        async fn call(&self, _: &Hello, _: Bytes) -> Result<Bytes, String> {
+            Ok(Bytes::new())
+        }
+
+        fn tell(&self, _: &Hello, _: Bytes) {}
+
+        fn reachable(&self, _: u64, _: bool) {}
+
+        fn connected(&self, _: u64, _: bool) {}
+    }
+
+    #[tokio::test]
+    async fn a_node_that_answers_on_one_lane_keeps_its_sessions() {
+        let node = node().await;
+        let group = catalogue_of(&node).await;
+        group.initialize(BTreeSet::from([1])).await.unwrap();
+        let mut leadership = group.leadership();
+        assert!(leadership.wait_for(|now| now.leading).await.is_ok());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let listening = tokio::spawn(listen(listener, Arc::new(OneLane)));
+        // Node 3 is not there: another one answers at its place.
+        let wanted = HashMap::from([(2, address.clone()), (3, address)]);
+        let network = &node.settings.network;
+        node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), &node));
+        while node.links.raft(2, Lane::Control, 0, Bytes::new(), PATIENCE).await.is_err() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3])).await, BTreeSet::from([3]));
+        node.links.close();
+        listening.abort();
+    }
 
     #[tokio::test]
     async fn a_deletion_that_is_sent_again_to_a_later_leader_deletes_nothing() {
