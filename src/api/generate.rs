@@ -90,12 +90,17 @@ pub fn generated_files() -> Result<Vec<GeneratedFile>, serde_json::Error> {
     for crd in crds() {
         let plural = crd.spec.names.plural.clone();
         let mut value = serde_json::to_value(crd)?;
-        files.push(GeneratedFile { path: format!("crds/{plural}.yaml"), content: format!("{HEAD}{}", yaml(&value)) });
-        // Helm upgrades what is a template, and leaves alone what is in its own crds/ folder; a definition that goes takes
-        // all resources with it, so it is kept when the chart is uninstalled.
+        // A definition that goes takes all resources with it. Each tool has its own word for what it is to keep.
         if let Some(Value::Object(metadata)) = value.get_mut("metadata") {
-            metadata.insert("annotations".to_owned(), serde_json::json!({"helm.sh/resource-policy": "keep"}));
+            let kept = serde_json::json!({
+                "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+                "helm.sh/resource-policy": "keep",
+                "kustomize.toolkit.fluxcd.io/prune": "disabled",
+            });
+            metadata.insert("annotations".to_owned(), kept);
         }
+        files.push(GeneratedFile { path: format!("crds/{plural}.yaml"), content: format!("{HEAD}{}", yaml(&value)) });
+        // Helm upgrades what is a template, and leaves alone what is in its own crds/ folder.
         files.push(GeneratedFile {
             path: format!("charts/ferrymq/templates/crds/{plural}.yaml"),
             content: format!("{HEAD}{{{{- if .Values.crds.enabled }}}}\n{}{{{{- end }}}}\n", yaml(&value)),
@@ -204,6 +209,17 @@ mod tests {
             );
             // Anything that Helm would take for a template of its own.
             assert_eq!(file.content.matches("{{").count(), 2, "{}", file.path);
+        }
+    }
+
+    #[test]
+    fn neither_argo_cd_nor_flux_prunes_a_definition() {
+        let files = generated_files().unwrap();
+        let definitions: Vec<&GeneratedFile> = files.iter().filter(|file| file.path.contains("crds/")).collect();
+        assert_eq!(definitions.len(), 2 * crds().len());
+        for GeneratedFile { path, content } in definitions {
+            assert!(content.contains("argocd.argoproj.io/sync-options: \"Prune=false,Delete=false\""), "{path}");
+            assert!(content.contains("kustomize.toolkit.fluxcd.io/prune: disabled"), "{path}");
         }
     }
 
