@@ -263,7 +263,15 @@ fn different_clusters(
     if let Some(recorded) = recorded {
         parts.push(format!("this MessageQueue was formed as cluster {}", recorded.cluster_id));
     }
-    Some(format!("{}; give the brokers that are foreign the volumes that are theirs, or empty ones", parts.join("; ")))
+    // Where the brokers agree, it may be the record that is of the wrong cluster.
+    let advice = match holders.keys().next().filter(|_| holders.len() == 1) {
+        Some(id) => format!(
+            "to go on with cluster {id}, set storage.reclaimPolicy to Retain, delete this MessageQueue, and make it again \
+             without restoreFrom; else give the brokers the volumes that are theirs"
+        ),
+        None => "give the brokers that are foreign the volumes that are theirs, or empty ones".to_owned(),
+    };
+    Some(format!("{}; {advice}", parts.join("; ")))
 }
 
 #[cfg(test)]
@@ -405,6 +413,16 @@ mod tests {
         assert!(matches!(decide(&three(), Some(&recorded(false)), &brokers, "new"), Forming::Record(_)));
         brokers.insert(1, NodeStatus { uuid: "another too".to_owned(), ..node(1, Phase::Unformed, None) });
         assert!(matches!(decide(&three(), Some(&recorded(false)), &brokers, "new"), Forming::DataLost(_)));
+    }
+
+    #[test]
+    fn who_brings_old_volumes_to_a_cluster_that_began_empty_is_told_how_to_go_on_with_them() {
+        let brokers: BTreeMap<u32, NodeStatus> =
+            (0..3).map(|ordinal| (ordinal, node(ordinal, Phase::Serving, Some("ancient")))).collect();
+        let Forming::Foreign(sentence) = decide(&three(), Some(&recorded(true)), &brokers, "new") else {
+            panic!("not told")
+        };
+        assert!(sentence.contains("to go on with cluster ancient") && !sentence.contains("empty ones"), "{sentence}");
     }
 
     #[test]

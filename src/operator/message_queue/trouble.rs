@@ -68,16 +68,29 @@ fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
         return None;
     }
     let all: Vec<String> = observed.strangers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
+    let going = observed.strangers.iter().filter(|ordinal| restart::loses_volume(observed, **ordinal));
+    let going: Vec<String> = going.map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
+    let advice = if going.is_empty() {
+        format!(
+            "or restart them all together, as brokers with different tokens refuse each other; clients are not served until \
+             they are back: kubectl delete pod {} --namespace {}",
+            all.join(" "),
+            cluster.namespace
+        )
+    } else {
+        format!(
+            "or restart them all together only when their messages are consumed: somebody deleted {}, and a volume goes when \
+             its broker stops",
+            going.join(", ")
+        )
+    };
     Some(Trouble {
         reason: Reason::TokenUnknown,
         message: format!(
             "{} do not know the token in Secret {}, which was changed, or made anew; they serve clients, and read it when \
-             they start: put the old one back, or restart them all together, as brokers with different tokens refuse each \
-             other; clients are not served until they are back: kubectl delete pod {} --namespace {}",
+             they start: put the old one back, {advice}",
             all.join(", "),
-            names::token_secret(&cluster.name),
-            all.join(" "),
-            cluster.namespace
+            names::token_secret(&cluster.name)
         ),
         stalls: true,
     })
@@ -368,6 +381,15 @@ mod tests {
         assert_eq!((trouble.reason, trouble.stalls), (Reason::TokenUnknown, true));
         assert!(trouble.message.starts_with("orders-0, orders-2 do not know the token in Secret orders-token"));
         assert!(trouble.message.contains("kubectl delete pod orders-0 orders-2 --namespace"), "{}", trouble.message);
+    }
+
+    #[test]
+    fn brokers_with_another_token_are_not_to_be_restarted_where_their_volumes_would_go() {
+        let claim = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
+        let claims = [(2, serde_json::from_value(claim).unwrap())].into();
+        let observed = Observed { strangers: vec![0, 1, 2], claims, ..Observed::default() };
+        let message = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0).message;
+        assert!(message.contains("deleted data-orders-2") && !message.contains("kubectl delete"), "{message}");
     }
 
     #[test]

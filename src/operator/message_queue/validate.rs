@@ -53,7 +53,7 @@ pub(crate) fn check(resource: &MessageQueue, observed: &Observed) -> Result<Chec
     let is_there = formation.is_some_and(|formation| formation.complete);
     let mut withheld = BTreeMap::new();
     for ((kind, name), object) in &observed.objects {
-        match of_others(&cluster, &format!("{} {name}", kind.as_str()), object) {
+        match of_others(&cluster, &format!("{} {name}", kind.as_str()), object, is_there) {
             Some(obstacle) if is_there && *kind != Kind::StatefulSet => {
                 withheld.insert((*kind, name.clone()), obstacle);
             }
@@ -65,7 +65,12 @@ pub(crate) fn check(resource: &MessageQueue, observed: &Observed) -> Result<Chec
 }
 
 /// Why an object is not the cluster's own; nothing where it is.
-fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject) -> Option<Obstacle> {
+fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject, is_there: bool) -> Option<Obstacle> {
+    let otherwise = if is_there {
+        ". Keep this MessageQueue: its messages do not come along to one of another name"
+    } else {
+        ", or make this MessageQueue under another name"
+    };
     let is_going = object.metadata.deletion_timestamp.is_some();
     Some(match controller(object) {
         Some(owner) if owner.uid == cluster.uid => return None,
@@ -81,10 +86,9 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject) -> Option<O
             ))
         }
         _ if is_going => Obstacle::Going(format!("{title} is being deleted; waiting until it is gone")),
-        Some(owner) => Obstacle::NameTaken(format!(
-            "{title} belongs to {} {}; delete that one, or make this MessageQueue under another name",
-            owner.kind, owner.name
-        )),
+        Some(owner) => {
+            Obstacle::NameTaken(format!("{title} belongs to {} {}; delete that one{otherwise}", owner.kind, owner.name))
+        }
         // It is not taken: labels can be anybody's, and who has put a Secret there knows what is in it.
         None if object.labels().get(CLUSTER_LABEL).is_some_and(|name| *name == cluster.name) => {
             Obstacle::NameTaken(format!(
@@ -94,8 +98,7 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject) -> Option<O
             ))
         }
         None => Obstacle::NameTaken(format!(
-            "{title} is there already and was not made for this MessageQueue; delete it, or make this MessageQueue under \
-             another name"
+            "{title} is there already and was not made for this MessageQueue; delete it{otherwise}"
         )),
     })
 }
@@ -131,6 +134,22 @@ mod tests {
             assert!(matches!(withheld(kind).unwrap().as_slice(), [Obstacle::NameTaken(_)]));
         }
         assert!(matches!(withheld(Kind::StatefulSet), Err(Obstacle::NameTaken(_))));
+    }
+
+    #[test]
+    fn a_cluster_that_is_there_is_not_told_to_take_another_name() {
+        let mut resource = resource("{storage: {size: 1Gi}}");
+        let formation = json!({"clusterId": "c", "time": "2026-11-22T12:00:00Z", "complete": true});
+        resource.status = serde_json::from_value(json!({"formation": formation})).unwrap();
+        let owner = json!({"apiVersion": "v1", "kind": "Shop", "name": "shop", "uid": "o", "controller": true});
+        for metadata in [json!({"name": "orders"}), json!({"name": "orders", "ownerReferences": [owner]})] {
+            assert!(said(metadata.clone()).to_string().contains("under another name"));
+            let mut observed = Observed::default();
+            let theirs = serde_json::from_value(json!({"metadata": metadata})).unwrap();
+            observed.objects.insert((Kind::StatefulSet, "orders".to_owned()), theirs);
+            let why = check(&resource, &observed).unwrap_err().to_string();
+            assert!(!why.contains("under another name"), "{why}");
+        }
     }
 
     #[test]
