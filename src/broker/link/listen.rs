@@ -121,8 +121,11 @@ async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> 
     let hello = timeout(HELLO_TIMEOUT, frame::read_hello(&mut input)).await??;
     let answer = receiver.greet(&hello);
     frame::write_hello(&mut output, &answer).await?;
-    if let Err(reason) = answer {
-        return Err(io::Error::other(reason));
+    let own = answer.map_err(io::Error::other)?;
+    // A name can lead to an address that another node has by now, even the one that dials. It hangs up when it reads the hello:
+    // this is not its link to this node, and must not take the place of that.
+    if hello.wanted != 0 && hello.wanted != own.node {
+        return Err(io::Error::other(format!("it was meant for node {}", hello.wanted)));
     }
     let lane = lanes.of(&hello);
     let next = lane.begin();
@@ -208,6 +211,7 @@ mod tests {
     use std::sync::Mutex;
 
     use bytes::Bytes;
+    use tokio::{io::DuplexStream, task::JoinHandle};
 
     use super::*;
 
@@ -235,24 +239,40 @@ mod tests {
 
         fn reachable(&self, _: u64, _: bool) {}
 
-        fn connected(&self, _: u64, _: bool) {}
+        fn connected(&self, _: u64, connected: bool) {
+            self.0.lock().unwrap().push(if connected { "connected" } else { "ended" });
+        }
+    }
+
+    /// The near end of a connection that has exchanged hellos, and the task that serves it.
+    async fn greeted(seen: &Arc<Seen>, lanes: &Arc<Lanes>, hello: Hello) -> (DuplexStream, JoinHandle<io::Result<()>>) {
+        let (mut near, far) = tokio::io::duplex(4096);
+        let (input, output) = tokio::io::split(far);
+        let socket = Stream { input: Box::new(input), output: Box::new(output) };
+        let (seen, lanes) = (seen.clone(), lanes.clone());
+        let served = tokio::spawn(async move { serve(socket, &seen, &lanes).await });
+        frame::write_hello(&mut near, &Ok(hello)).await.unwrap();
+        frame::read_hello(&mut near).await.unwrap();
+        (near, served)
+    }
+
+    /// As where the name of another node still leads to the address that this one has now.
+    #[tokio::test]
+    async fn a_connection_that_was_meant_for_another_node_counts_for_nothing_and_ends_no_other() {
+        let (seen, lanes) = (Arc::new(Seen::default()), Arc::new(Lanes::default()));
+        let hello = Hello { lane: WORK as u8 + 1, ..Hello::default() };
+        let (_near, kept) = greeted(&seen, &lanes, hello.clone()).await;
+        let (near, astray) = greeted(&seen, &lanes, Hello { wanted: 2, ..hello }).await;
+        drop(near);
+        let _ended = astray.await.unwrap();
+        assert_eq!(*seen.0.lock().unwrap(), ["connected"]);
+        assert!(!kept.is_finished());
     }
 
     #[tokio::test]
     async fn a_connection_ends_when_its_node_has_made_the_next_one_and_no_other_does() {
         let (seen, lanes) = (Arc::new(Seen::default()), Arc::new(Lanes::default()));
-        let connect = |lane| {
-            let (mut near, far) = tokio::io::duplex(4096);
-            let (input, output) = tokio::io::split(far);
-            let socket = Stream { input: Box::new(input), output: Box::new(output) };
-            let (seen, lanes) = (seen.clone(), lanes.clone());
-            let served = tokio::spawn(async move { serve(socket, &seen, &lanes).await });
-            async move {
-                frame::write_hello(&mut near, &Ok(Hello { lane, ..Hello::default() })).await.unwrap();
-                frame::read_hello(&mut near).await.unwrap();
-                (near, served)
-            }
-        };
+        let connect = |lane| greeted(&seen, &lanes, Hello { lane, ..Hello::default() });
         let (_first, first) = connect(1).await;
         let (_other, other) = connect(2).await;
         let (_second, second) = connect(1).await;
