@@ -135,7 +135,7 @@ impl Inner {
         let goes = wanted.insert(self.id());
         let none = BTreeSet::new();
         if goes && replica.group.view().has_members(&wanted, &none) {
-            return replica.group.transfer_leadership(preferred).await;
+            return self.give_way(&*replica.group, preferred).await;
         }
         let is_wanted = || self.shard_record(shard).is_some_and(|now| now.placed_on == placed_on);
         let reconfigured = self.while_wanted(is_wanted, replica.group.reconfigure(&wanted, &none));
@@ -233,6 +233,7 @@ mod tests {
     use ferrymq_replication::Leadership;
 
     use super::*;
+    use crate::node::fixture::leader;
 
     fn view(in_sync: &[NodeId]) -> GroupView {
         GroupView {
@@ -253,6 +254,19 @@ mod tests {
         assert!(is_whole(&view(&[1, 2, 3]), is_there) && is_whole(&view(&[1, 2]), is_there));
         assert!(!is_whole(&view(&[1, 2]), |_| true), "it is being filled");
         assert!(!is_whole(&view(&[1]), |node| node == 1), "there is one copy");
+    }
+
+    /// A leader that has begun to hand over takes nothing more, whether or not another one follows.
+    #[tokio::test]
+    async fn a_leader_that_is_to_go_hands_over_to_no_node_that_is_away() {
+        let (node, queue, _) = leader().await;
+        // Placed on no node, so that the members are as wanted but for the leader, and it can write without another one.
+        let record = node.shard_record(queue.shard).unwrap();
+        let record = ShardRecord { placed_on: BTreeSet::new(), preferred: 2, ..record };
+        node.catalogue.get().unwrap().group.machine().catalogue.records.shards.insert(queue.shard, record);
+        let replica = node.replica(queue.shard).unwrap();
+        node.reconfigure_shard(queue.shard, &replica).await;
+        assert!(replica.group.repeat_members().await.is_ok());
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that no majority reaches.
+//! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that is to leave a shard, or
+//! that no majority reaches.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
@@ -45,15 +46,8 @@ impl Inner {
             if to == self.id() || !(is_preferred || is_isolated) {
                 continue;
             }
-            let linked = match told.get(&to).cloned() {
-                Some(linked) => linked,
-                None => self.ask_linked(to).await,
-            };
-            // One of an earlier version does not say it, and gets its own share all the same.
-            let can = linked.as_ref().map_or(is_preferred, |linked| is_majority(&view, |node| linked.contains(&node)));
-            told.insert(to, linked);
-            // The answer may have taken its time.
-            if can && group.view().in_sync.contains(&to) {
+            // One of an earlier version does not say with whom it is linked, and gets its own share all the same.
+            if self.can_follow(group, to, is_preferred, told).await {
                 if is_isolated {
                     tracing::warn!(
                         shard = group.id(),
@@ -64,6 +58,32 @@ impl Inner {
                 return group.transfer_leadership(to).await;
             }
         }
+    }
+
+    /// Hands over a shard that this node is to leave: to the preferred node, or else to another mirror. Where none can take it,
+    /// this node leads on.
+    pub(super) async fn give_way<M: Machine>(&self, group: &Group<M>, preferred: NodeId) {
+        let mut mirrors: Vec<NodeId> = group.view().in_sync.into_iter().filter(|node| *node != self.id()).collect();
+        mirrors.sort_by_key(|node| *node != preferred);
+        let mut told = Told::new();
+        for to in mirrors {
+            if self.takes_leadership(to) && self.can_follow(group, to, true, &mut told).await {
+                return group.transfer_leadership(to).await;
+            }
+        }
+    }
+
+    /// Whether a node is in sync, and linked with a majority. `if_untold` stands for the latter where the node does not say it.
+    async fn can_follow<M: Machine>(&self, group: &Group<M>, to: NodeId, if_untold: bool, told: &mut Told) -> bool {
+        let linked = match told.get(&to).cloned() {
+            Some(linked) => linked,
+            None => self.ask_linked(to).await,
+        };
+        // Only now: the answer may have taken its time.
+        let view = group.view();
+        let can = linked.as_ref().map_or(if_untold, |linked| is_majority(&view, |node| linked.contains(&node)));
+        told.insert(to, linked);
+        can && view.in_sync.contains(&to)
     }
 
     async fn ask_linked(&self, node: NodeId) -> Option<Vec<NodeId>> {
