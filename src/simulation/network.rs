@@ -94,6 +94,11 @@ impl Links {
         self.reset(to, from);
     }
 
+    /// Whether any broker cannot connect to another one.
+    pub(crate) fn is_any_barred(&self) -> bool {
+        !self.0.state().barred.is_empty()
+    }
+
     /// What `from` sends to `to` takes so much longer.
     pub(crate) fn slow_down(&self, from: u32, to: u32, by: Duration) {
         self.0.state().slow.insert((from, to), by);

@@ -254,6 +254,10 @@ impl World {
                 }
             }
         }
+        // That can outlast the end of another fault by more than a broker counts as out of reach after it.
+        if self.links.is_any_barred() {
+            (0..).take(self.brokers.len()).for_each(|ordinal| self.reach.disturb(ordinal));
+        }
         self.reach.look(now);
         Ok(())
     }

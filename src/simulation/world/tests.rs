@@ -39,3 +39,20 @@ fn a_cluster_is_formed_while_its_operator_waits_where_every_lookup_is_slow() {
     };
     on_own_thread(1, None, story).unwrap();
 }
+
+#[test]
+fn no_calm_is_promised_while_a_broker_cannot_connect_though_another_fault_has_ended() {
+    let story = || async {
+        let (plan, story) = (Plan { brokers: 3, extra: None }, Story::new(Instant::now()));
+        let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
+        world.links.bar(0, 1);
+        (0..3).for_each(|ordinal| world.reach.disturb(ordinal));
+        world.reach.calm_all();
+        let until = Instant::now() + Duration::from_secs(10);
+        while Instant::now() < until {
+            world.pass(LOOK).await.unwrap();
+        }
+        assert!(!world.reach.is_calm_since(Instant::now()));
+    };
+    on_own_thread(1, None, story).unwrap();
+}
