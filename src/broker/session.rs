@@ -270,14 +270,7 @@ impl Session {
         let consumer = attachment.consumer;
         let attached = match self.node.consume(&place, attachment).await {
             // Once it has had a consumer, it goes with its last one.
-            Ok(true) if record.auto_delete => {
-                let passing = self.node.put_and_wait(place.shard, |commands| {
-                    // Another node may have declared it just now: a shard notes nothing of a queue that it has not.
-                    commands.create(place.id);
-                    commands.passing(place.id);
-                });
-                passing.await
-            }
+            Ok(true) if record.auto_delete => self.node.note_consumer(&place).await,
             Ok(true) => Ok(()),
             Ok(false) => {
                 let (name, virtual_host) = (subscription.queue.to_string(), self.host.to_string());

@@ -22,8 +22,10 @@ const PASSING: u8 = 10;
 const ALL_MADE: u8 = 11;
 /// From level 3 on.
 const RENEW: u8 = 12;
+/// From level 3 on.
+const PASSING_IN: u8 = 13;
 /// The last that this version knows. Whoever writes a new one asks for the cluster's level first.
-const LAST: u8 = RENEW;
+const LAST: u8 = PASSING_IN;
 
 /// Commands of one node for one shard. A node numbers its requests to a shard, so that one that is sent again after a
 /// change of leader takes effect once, and none takes effect before an earlier one.
@@ -193,6 +195,8 @@ pub enum Command {
     Passing {
         /// The queue.
         queue: QueueId,
+        /// Where a leader says so: its term. In another one this has no effect, as the consumer may have been refused long ago.
+        term: Option<u64>,
     },
     /// The queue was declared again after its last consumer was lost: it is as one that has had none.
     Renew {
@@ -249,7 +253,8 @@ impl Command {
                 let (empty, term) = (from.u8("empty")? == 1, from.u64("term")?);
                 Self::Delete { queue, only: DeleteIf { empty, term: Some(term).filter(|term| *term > 0) } }
             }
-            PASSING => Self::Passing { queue },
+            PASSING => Self::Passing { queue, term: None },
+            PASSING_IN => Self::Passing { queue, term: Some(from.u64("term")?) },
             RENEW => Self::Renew { queue, term: from.u64("term")? },
             ALL_MADE => Self::AllMade { upto: queue },
             PURGE => Self::Purge { queue, upto: from.u64("upto")?, except: Numbers::decode(from)? },
@@ -351,6 +356,12 @@ impl CommandWriter {
         self.head(PASSING, queue);
     }
 
+    /// The queue is to go with its last consumer: so says the leader of a term.
+    pub fn passing_in(&mut self, queue: QueueId, term: u64) {
+        self.head(PASSING_IN, queue);
+        self.out.write_u64(term);
+    }
+
     /// The queue is as one that has had no consumer: so says the leader of a term.
     pub fn renew(&mut self, queue: QueueId, term: u64) {
         self.head(RENEW, queue);
@@ -433,6 +444,7 @@ mod tests {
         writer.delete(queue);
         writer.delete_if(queue, DeleteIf { empty: true, term: Some(4) });
         writer.passing(queue);
+        writer.passing_in(queue, 3);
         writer.renew(queue, 6);
         writer.all_made(queue);
         let mut from = Reader::new(writer.take());
@@ -452,7 +464,8 @@ mod tests {
         assert_eq!(Command::decode(&mut from), Ok(Command::Delete { queue, only: DeleteIf::default() }));
         let only = DeleteIf { empty: true, term: Some(4) };
         assert_eq!(Command::decode(&mut from), Ok(Command::Delete { queue, only }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue }));
+        assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue, term: None }));
+        assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue, term: Some(3) }));
         assert_eq!(Command::decode(&mut from), Ok(Command::Renew { queue, term: 6 }));
         assert_eq!(Command::decode(&mut from), Ok(Command::AllMade { upto: queue }));
         assert!(from.is_empty());

@@ -301,8 +301,8 @@ impl ShardMachine {
             Command::Delete { queue, only } => {
                 effects.happened.extend(only.term.map(|term| Effect::Kept { queue, term }));
             }
-            Command::Passing { queue } => {
-                if self.queues.contains_key(&queue) {
+            Command::Passing { queue, term } => {
+                if term.is_none_or(|term| term == at.term) && self.queues.contains_key(&queue) {
                     self.passing.insert(queue);
                 }
             }

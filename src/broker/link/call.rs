@@ -62,6 +62,8 @@ pub(crate) enum Call {
     Renew { shard: u32, queue: u64 },
     /// With whom are you linked both ways? An earlier version refuses that.
     Linked,
+    /// This auto-delete queue of a shard that you lead has a consumer: note that it goes with its last one. From level 3 on.
+    NoteConsumer { shard: u32, queue: u64 },
 }
 
 impl Call {
@@ -77,6 +79,7 @@ impl Call {
             | Self::Purge { shard, queue, .. }
             | Self::FindInLog { shard, queue, .. }
             | Self::Renew { shard, queue }
+            | Self::NoteConsumer { shard, queue }
             | Self::DeleteQueue { shard, queue, .. } => (*shard, *queue),
             _ => return None,
         };

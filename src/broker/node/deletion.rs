@@ -261,8 +261,7 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 mod tests {
     use std::collections::HashMap;
 
-    use bytes::{Bytes, BytesMut};
-    use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
+    use bytes::Bytes;
     use ferrymq_replication::Lane;
     use futures::FutureExt as _;
     use tokio::net::TcpListener;
@@ -270,7 +269,7 @@ mod tests {
     use super::*;
     use crate::{
         link::{Hello, Peer, Receive, listen},
-        node::fixture::{catalogue_of, leader, node},
+        node::fixture::{catalogue_of, first_request, leader, node},
     };
 
     /// Node 2, to which only the lane of heartbeats is open.
@@ -324,14 +323,8 @@ mod tests {
             let (node, queue, term) = leader().await;
             let only = Only { if_empty, if_unused: false };
             assert_eq!(node.delete_here(queue.shard, queue.id.get(), only).now_or_never(), None);
-            let (commands, _) = node.outbox(queue.shard).took_effect(&*node, node.run(), 1).unwrap();
-            let mut entry = BytesMut::new();
-            encode_request(&Request { node: 1, session: 1, sequence: 1, commands }, &mut entry);
-            let deletes_in = |term| {
-                let mut shard = ShardMachine::default();
-                shard.apply(Moment { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
-                shard.is_gone(queue.id)
-            };
+            let applied_in = first_request(&node, queue.shard);
+            let deletes_in = |term| applied_in(term).is_gone(queue.id);
             assert_eq!((deletes_in(term), deletes_in(term + 1)), (true, false), "{only:?}");
         }
     }

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bytes::BytesMut;
 use ferrymq_journal::Options;
+use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Timing};
 use ferrymq_testkit::SimulatedDisk;
 use tokio::time::{Instant, timeout};
@@ -77,4 +79,16 @@ pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
     timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
     let term = node.replica(queue.shard).unwrap().serves().unwrap();
     (node, queue, term)
+}
+
+/// Takes a node's first request to a shard out of its outbox; gives what that makes of an empty shard in a term.
+pub(super) fn first_request(node: &Inner, shard: u32) -> impl Fn(u64) -> ShardMachine {
+    let (commands, _) = node.outbox(shard).took_effect(node, node.run(), 1).unwrap();
+    let mut entry = BytesMut::new();
+    encode_request(&Request { node: 1, session: 1, sequence: 1, commands }, &mut entry);
+    move |term| {
+        let mut machine = ShardMachine::default();
+        machine.apply(Moment { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
+        machine
+    }
 }

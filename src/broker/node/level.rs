@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 1 | 0.1.0 | levels |
 //! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
-//! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost |
+//! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it, by one, once every broker is there and supports the next. Not so to level 2, which comes with the first command that
@@ -31,7 +31,7 @@ use crate::{
 
 /// The highest level that this version supports.
 pub const LATEST_LEVEL: u32 = 3;
-/// From this level on, an auto-delete queue is renewed when it is declared again.
+/// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
 const FIRST_LEVEL: u32 = 1;

@@ -213,6 +213,9 @@ impl Inner {
             Call::Renew { shard, queue } => {
                 self.renew_here(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
             }
+            Call::NoteConsumer { shard, queue } => {
+                self.note_consumer_here(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
+            }
             Call::HasShard { shard } => {
                 let Remains { there, stuck, last, sides } = self.remains(shard);
                 Reply::Shard { there, stuck, last, sides }

@@ -1,5 +1,5 @@
-//! How an auto-delete queue stays that is declared again after its last consumer was lost with its broker:
-//! docs/decisions/0030-a-queue-that-is-declared-again.md.
+//! How a shard learns that an auto-delete queue has had a consumer, and how the queue stays that is declared again after its last
+//! one was lost with its broker: docs/decisions/0030-a-queue-that-is-declared-again.md.
 
 use ferrymq_core::Refusal;
 use ferrymq_queue::QueueId;
@@ -13,6 +13,35 @@ use crate::{
 };
 
 impl Inner {
+    /// A consumer was attached to an auto-delete queue: once this has succeeded, the queue goes with its last one.
+    pub(crate) async fn note_consumer(&self, queue: &QueuePlace) -> Result<(), Refusal> {
+        let QueuePlace { shard, id, .. } = *queue;
+        if self.level() >= LEVEL_OF_RENEWAL {
+            // Where the queue is gone, the consumer is told so as all others are.
+            return self.ask_leader(shard, &Call::NoteConsumer { shard, queue: id.get() }).await.map(|_| ());
+        }
+        let noted = self.put_and_wait(shard, |commands| {
+            // Another node may have declared it just now: a shard notes nothing of a queue that it has not.
+            commands.create(id);
+            commands.passing(id);
+        });
+        noted.await
+    }
+
+    /// The same, where this node leads the shard; `None` where whoever leads is to be asked again.
+    pub(super) async fn note_consumer_here(&self, shard: u32, queue: u64) -> Option<()> {
+        let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        let term = replica.serves().filter(|_| replica.takes_upkeep())?;
+        let noted = self.put_and_wait(shard, |commands| {
+            commands.create(queue);
+            // It is sent again until it is answered, also to a later leader, and long after the consumer was refused.
+            commands.passing_in(queue, term);
+        });
+        noted.await.ok()?;
+        let is_passing = replica.group.machine().machine().is_passing(queue);
+        is_passing.then_some(())
+    }
+
     /// An auto-delete queue is declared again: from now on it goes with no consumer that is lost already.
     pub(crate) async fn renew(&self, queue: &QueuePlace) -> Result<(), Refusal> {
         if self.level() < LEVEL_OF_RENEWAL {
@@ -38,13 +67,52 @@ impl Inner {
     /// Lets renewed queues go with their last consumer again, where one that seemed lost is back: that one does not subscribe
     /// anew, and so does not say it itself.
     pub(super) fn note_consumers(&self, shard: u32, replica: &Replica) {
+        let Some(term) = replica.serves().filter(|_| self.level() >= LEVEL_OF_RENEWAL) else { return };
         let mut queues = replica.group.machine().consumed_and_staying(|node| self.reaches(node));
         let passing = self.catalogue(|catalogue| {
             queues.retain(|queue| catalogue.queue_by_id(*queue).is_some_and(|(_, _, record)| record.auto_delete));
             queues
         });
         for queue in passing.unwrap_or_default() {
-            self.put(shard, None, |commands| commands.passing(queue));
+            self.put(shard, None, |commands| commands.passing_in(queue, term));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::node::fixture::{first_request, leader};
+
+    fn raise(node: &Inner) {
+        node.catalogue.get().unwrap().group.machine().catalogue.level = LEVEL_OF_RENEWAL;
+    }
+
+    #[tokio::test]
+    async fn a_consumer_that_was_given_up_counts_for_no_later_leader() {
+        let (node, queue, term) = leader().await;
+        raise(&node);
+        assert!(node.note_consumer(&queue).now_or_never().is_none());
+        let applied_in = first_request(&node, queue.shard);
+        assert!(applied_in(term).is_passing(queue.id));
+        assert!(!applied_in(term + 1).is_passing(queue.id));
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_paused_keeps_no_note_of_a_consumer_for_later() {
+        let (node, queue, term) = leader().await;
+        raise(&node);
+        node.replica(queue.shard).unwrap().group.machine().pause(term);
+        assert!(node.note_consumer(&queue).now_or_never().is_none());
+        assert!(node.outbox(queue.shard).is_idle());
+    }
+
+    #[tokio::test]
+    async fn below_level_3_a_consumer_is_noted_by_the_command_that_earlier_versions_know() {
+        let (node, queue, term) = leader().await;
+        assert!(node.note_consumer(&queue).now_or_never().is_none());
+        assert!(first_request(&node, queue.shard)(term + 1).is_passing(queue.id), "it names no term");
     }
 }

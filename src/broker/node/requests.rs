@@ -235,7 +235,7 @@ impl Inner {
 
     /// Puts commands into a shard, and waits until they have taken effect. They stay on their way where this is refused: who
     /// may come with the same again and again calls [`Self::until_taken_effect`] first.
-    pub(crate) async fn put_and_wait(&self, shard: u32, put: impl FnOnce(&mut CommandWriter)) -> Result<(), Refusal> {
+    pub(super) async fn put_and_wait(&self, shard: u32, put: impl FnOnce(&mut CommandWriter)) -> Result<(), Refusal> {
         let (waiter, told) = done();
         self.put(shard, Some(waiter), put);
         in_time(told).await
