@@ -55,7 +55,7 @@ impl Inner {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
         // What this leader has noted of a consumer must not come behind this.
         self.until_taken_effect(shard).await.ok()?;
-        let renewal = replica.group.machine().renew(queue, |node| self.reaches(node))?;
+        let renewal = replica.group.machine().renew(queue, |node| self.is_within_reach(node))?;
         let Renewal::Begun { term } = renewal else { return Some(()) };
         let (waiter, told) = done();
         self.put(shard, Some(waiter), |commands| commands.renew(queue, term));
@@ -68,7 +68,7 @@ impl Inner {
     /// anew, and so does not say it itself.
     pub(super) fn note_consumers(&self, shard: u32, replica: &Replica) {
         let Some(term) = replica.serves().filter(|_| self.level() >= LEVEL_OF_RENEWAL) else { return };
-        let mut queues = replica.group.machine().consumed_and_staying(|node| self.reaches(node));
+        let mut queues = replica.group.machine().consumed_and_staying(|node| self.is_within_reach(node));
         let passing = self.catalogue(|catalogue| {
             queues.retain(|queue| catalogue.queue_by_id(*queue).is_some_and(|(_, _, record)| record.auto_delete));
             queues
