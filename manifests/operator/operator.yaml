@@ -642,8 +642,8 @@ spec:
                         format: int32
                         type: integer
                         x-kubernetes-validations:
-                          - message: "a listener's port must be between 1024 and 65535 (brokers do not run as root), and none of 7400, 7500 and 9419 (links, admin API, metrics)"
-                            rule: "self >= 1024 && self <= 65535 && self != 7400 && self != 7500 && self != 9419"
+                          - message: "a listener's port must be between 1024 and 65535 (brokers do not run as root), and none of 7400, 7500, 9419 and 15008 (links, admin API, metrics, a mesh)"
+                            rule: "self >= 1024 && self <= 65535 && self != 7400 && self != 7500 && self != 9419 && self != 15008"
                       protocol:
                         description: What is spoken there.
                         enum:

@@ -310,4 +310,10 @@ mod tests {
         let labels = r#"{"storage": {"size": "1Gi"}, "podTemplate": {"labels": {"ferrymq.io/cluster": "x"}}}"#;
         assert_eq!(fields(check(labels)), ["spec.podTemplate.labels"]);
     }
+
+    #[test]
+    fn no_listener_has_the_port_that_the_network_policy_opens_for_a_mesh() {
+        let spec = r#"{"storage": {"size": "1Gi"}, "listeners": [{"name": "mq", "protocol": "amqp", "port": 15008}]}"#;
+        assert_eq!(fields(check(spec)), ["spec.listeners[0].port"]);
+    }
 }

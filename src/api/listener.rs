@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ExposeSpec, Exposure, Problem, exposure, sentence};
 
-/// Ports of a broker that no listener may have: links between brokers, the admin API, and the metrics.
-const OWN_PORTS: [u16; 3] = [7400, 7500, 9419];
+/// Ports of a broker that no listener may have: links between brokers, the admin API, the metrics, and that of an
+/// ambient mesh, which the NetworkPolicy opens to the peers of all ports, whatever a listener's `from` says.
+const OWN_PORTS: [u16; 4] = [7400, 7500, 9419, 15_008];
 
 /// A port for clients.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -24,7 +25,7 @@ pub struct ListenerSpec {
     pub protocol: ListenerProtocol,
 
     /// The port, of the brokers and of the Service.
-    #[x_kube(validation = Rule::new("self >= 1024 && self <= 65535 && self != 7400 && self != 7500 && self != 9419").message(sentence::LISTENER_PORT))]
+    #[x_kube(validation = Rule::new("self >= 1024 && self <= 65535 && self != 7400 && self != 7500 && self != 9419 && self != 15008").message(sentence::LISTENER_PORT))]
     pub port: i32,
 
     /// Whether TLS is spoken there.

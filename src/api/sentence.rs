@@ -20,7 +20,7 @@ pub(crate) const GROW_LIMIT: &str = "storage.autoGrow.limit must be a quantity o
 
 pub(crate) const STORAGE_CLASS_CHANGED: &str = "storage.storageClassName cannot be changed, because volumes keep the class that they were made with; make a second MessageQueue instead";
 
-pub(crate) const LISTENER_PORT: &str = "a listener's port must be between 1024 and 65535 (brokers do not run as root), and none of 7400, 7500 and 9419 (links, admin API, metrics)";
+pub(crate) const LISTENER_PORT: &str = "a listener's port must be between 1024 and 65535 (brokers do not run as root), and none of 7400, 7500, 9419 and 15008 (links, admin API, metrics, a mesh)";
 
 pub(crate) const LISTENER_PORTS_UNIQUE: &str = "two listeners have the same port; give each its own";
 
