@@ -173,8 +173,10 @@ impl Inner {
                 Err(_) => Reply::NotLeader,
             },
             Call::Count { shard, queues, for_client } => {
-                let replica = self.replica(shard).filter(|replica| !for_client || !replica.group.machine().is_paused());
-                let counts = replica.and_then(|replica| replica.group.machine().count(&queues));
+                let counts = self.replica(shard).and_then(|replica| {
+                    let state = replica.group.machine();
+                    if for_client && state.is_paused() { None } else { state.count(&queues) }
+                });
                 counts.map_or(Reply::NotLeader, Reply::Counts)
             }
             Call::Attach { shard, attachment } => {

@@ -314,10 +314,11 @@ impl ShardState {
     }
 
     /// Counts queues; `None` where this replica does not lead, or does not know yet who consumes and what is held, and where it
-    /// is being decided whether one of them stays.
+    /// is being decided whether one of them stays. One that has paused decides nothing for any length of time, and counts all.
     pub(crate) fn count(&self, queues: &[u64]) -> Option<Vec<QueueCounts>> {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty())?;
-        if queues.iter().any(|queue| QueueId::new(*queue).is_some_and(|id| lead.is_undecided(id, &self.machine))) {
+        let is_undecided = |queue: &u64| QueueId::new(*queue).is_some_and(|id| lead.is_undecided(id, &self.machine));
+        if !lead.is_paused && queues.iter().any(is_undecided) {
             return None;
         }
         let count = |queue: &u64| {

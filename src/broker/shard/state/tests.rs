@@ -368,6 +368,17 @@ fn a_leader_that_has_paused_hands_out_nothing_and_leaves_no_consumer_silent_when
 }
 
 #[test]
+fn a_leader_that_has_paused_counts_a_queue_whose_deletion_it_cannot_decide() {
+    let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1)]]);
+    assert!(state.close(QUEUE, Only { if_unused: false, if_empty: true }).is_some());
+    assert_eq!(state.count(&[QUEUE.get()]), None);
+    state.pause(1);
+    assert!(state.count(&[QUEUE.get()]).is_some(), "no topic of the cluster is listed until its majority is back");
+    state.resume(1);
+    assert_eq!(state.count(&[QUEUE.get()]), None);
+}
+
+#[test]
 fn a_message_that_is_not_read_yet_is_nobodys() {
     let told = Arc::new(Told::default());
     let (mut state, entries) = leader(&told, &[&[(QUEUE, 1)]]);
