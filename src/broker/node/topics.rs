@@ -406,11 +406,15 @@ impl Inner {
         let queues = self.queues_of_topic(spec)?;
         if if_empty {
             for queue in &queues {
-                let Ok(counts) = timeout(COUNTED_WITHIN, self.count(queue.shard, vec![queue.id.get()])).await else {
+                // As for a client: a leader that has paused would count the queue, and not delete it.
+                let Ok(counts) = timeout(COUNTED_WITHIN, self.count_queue(queue)).await else {
                     let why = format!("queue '{}' has no leader; wait until a majority of its brokers run", queue.name);
                     return Err(TopicRefusal::Unavailable(why));
                 };
-                let QueueCounts { messages, .. } = counts?.first().copied().unwrap_or_default();
+                let messages = match counts {
+                    Err(Refusal::NotFound { .. }) => 0,
+                    counts => counts?.messages,
+                };
                 if messages > 0 && !left_out.contains(&queue.name) {
                     return Err(TopicRefusal::NotEmpty { queue: queue.name.clone(), messages });
                 }

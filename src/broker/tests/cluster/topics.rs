@@ -126,6 +126,32 @@ async fn topics_are_told_though_some_of_them_have_queues_that_nobody_leads() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_that_may_go_only_if_it_is_empty_does_not_begin_to_while_a_queue_has_no_majority() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        cluster.client(0).await.declare("first").await;
+        let life = Topic { mirrors: Some(2), ..topic("life", &["first", "second"]) };
+        cluster.node(0).declare_topic(life).await.unwrap();
+        cluster.all_healthy().await;
+        // The first queue with two mirrors is in the first of their shards.
+        let view = cluster.node(0).cluster().await.unwrap();
+        let shard = view.shards.iter().find(|shard| shard.placed_on.len() == 2).unwrap();
+        let follower = *shard.placed_on.iter().find(|node| Some(**node) != shard.leader).unwrap();
+        let follower = usize::try_from(follower - 1).unwrap();
+        let other = (follower + 1) % 3;
+        let (client, second) = (cluster.client(other).await, QueueName::new("second").unwrap());
+        cluster.stop(follower).await;
+        while tokio::time::timeout(Duration::from_secs(2), client.session.check_queue(&second)).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let refused = cluster.node(other).remove_topic("/", "life", "o", true, true, None).await;
+        // Only the count, which is before any deletion, names the queue.
+        assert!(matches!(&refused, Err(TopicRefusal::Unavailable(why)) if why.starts_with("queue '")), "{refused:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_is_removed_also_by_a_node_that_starts_and_has_not_heard_of_it() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
