@@ -99,7 +99,7 @@ pub(crate) struct LogIndex {
     /// Those that were kept when the log was forgotten, until the journal is told: see [`Self::release_forgotten`].
     once_kept: Vec<KeptEntries>,
     purged: Option<LogId>,
-    /// What a start took for the last entry that was purged, where the mark of that was lost.
+    /// What a start took for the last entry that was purged, where the mark of that was lost; until the next mark.
     guessed: Option<LogId>,
     purge_mark: Option<Position>,
     vote: Option<Vote>,
@@ -282,7 +282,7 @@ impl LogIndex {
 
     /// The last entry that was purged, where its term may be too early.
     pub(crate) fn guessed(&self) -> Option<LogId> {
-        self.guessed.filter(|_| self.guessed == self.purged)
+        self.guessed
     }
 
     pub(crate) fn vote(&self) -> Option<Vote> {
@@ -508,6 +508,7 @@ impl LogIndex {
 
     /// The last purge, and its mark before this.
     pub(crate) fn marked(&mut self, position: Position) -> Option<Position> {
+        self.guessed = None;
         self.purge_mark.replace(position)
     }
 
@@ -521,7 +522,8 @@ impl LogIndex {
         let old = |position: Option<Position>| position.is_some_and(|position| position.segment < segment);
         OldMarks {
             vote: self.vote.filter(|_| old(self.vote_record)),
-            purged: self.purged.filter(|_| old(self.purge_mark)),
+            // The next start would take a guess for known.
+            purged: self.purged.filter(|_| old(self.purge_mark) && self.guessed.is_none()),
             forgotten: self.forgotten.filter(|_| old(self.forget_mark)),
         }
     }

@@ -263,4 +263,17 @@ mod tests {
         let on_disk = log.on_disk();
         assert_eq!(on_disk.borrow().next, 46);
     }
+
+    /// The segments of entries 5 to 9 went, and the mark of their purge did not come to the disk. Marks are written again before
+    /// a replica is opened: killed then, the next start would take the guess for known.
+    #[test]
+    fn a_term_that_was_guessed_is_not_written_as_a_mark() {
+        let mut log = recovered(&[(ENTRY, 10, 2), (PURGE, 4, 1)], 0);
+        let guessed = log_id(1, 9);
+        assert_eq!((log.guessed(), log.old_marks(3).purged), (Some(guessed), None));
+        // The state says that the guess was right.
+        log.cut_to(guessed, |_| false);
+        log.marked(Position { segment: 2, offset: 64, length: 8 });
+        assert_eq!(log.old_marks(3).purged, Some(guessed), "that mark holds no segment");
+    }
 }
