@@ -12,7 +12,7 @@ use ferrymq_replication::task;
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use tokio::time::Instant;
 
-use super::{Inner, OUTGROWN};
+use super::{Inner, OUTGROWN, receive::ANOTHER_VOLUME};
 use crate::{
     archiving::{Found, RestoreTarget, SourceError},
     catalogue::{Answer, CatalogueMachine, Command, NodeRecord, RestoredFormation, UserRecord},
@@ -332,6 +332,19 @@ impl Inner {
             (catalogue.records.cluster_id.clone(), peers)
         })?;
         Ok(Reply::Joined { cluster_id, node: id, peers })
+    }
+
+    /// Why this node takes no part in its cluster, where its data is of another ordinal. The others look for it there and not here,
+    /// and where the data is a copy, the original runs there under the same number.
+    pub(super) fn misplaced(&self) -> Option<String> {
+        let membership = self.identity().membership?;
+        let (_, ordinal) = membership.peers.iter().find(|(node, _)| *node == membership.node)?;
+        (*ordinal != self.settings.ordinal).then(|| {
+            format!(
+                "this broker has {ANOTHER_VOLUME}, that of broker {ordinal} or a copy of it, and takes no part in the cluster; \
+                 give each broker its own volume, or this one an empty one where it has a copy"
+            )
+        })
     }
 
     /// Whether another node answers at the place of one that asked to be taken in: that request is late then. Silence says nothing,

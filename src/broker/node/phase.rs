@@ -47,6 +47,9 @@ impl Inner {
             let message = "it has no data, and waits to be taken into a cluster, or for one to be formed";
             return (Phase::Unformed, message.into());
         }
+        if let Some(why) = self.misplaced() {
+            return (Phase::Starting, why);
+        }
         let own = self.id();
         let known = self.catalogue(|catalogue| catalogue.is_formed() && catalogue.records.nodes.contains_key(&own));
         let restoring = self.catalogue(|catalogue| RestorationView::of(catalogue).map(|it| (it.left, it.shards)));

@@ -18,6 +18,8 @@ use crate::{
 
 /// Why a link is refused whose token is another one. Nodes of other builds know that refusal by these words: they must stay.
 pub(super) const ANOTHER_TOKEN: &str = "the other node has another token; both must be of one cluster";
+/// The words by which the refusal of a node is known whose data is of another ordinal. They must stay as well.
+pub(super) const ANOTHER_VOLUME: &str = "the volume of another broker";
 
 impl Receive for Inner {
     fn greet(&self, hello: &Hello) -> Result<Hello, String> {
@@ -27,6 +29,9 @@ impl Receive for Inner {
         }
         if !own.cluster_id.is_empty() && !hello.cluster_id.is_empty() && own.cluster_id != hello.cluster_id {
             return Err(format!("this node is of cluster {}, not of {}", own.cluster_id, hello.cluster_id));
+        }
+        if let Some(why) = self.misplaced() {
+            return Err(why);
         }
         let has_started = {
             let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);

@@ -25,7 +25,7 @@ use super::{
     Inner, PlacementRefusal,
     lost::{Remains, most_of},
     phase::queues_of,
-    receive::ANOTHER_TOKEN,
+    receive::{ANOTHER_TOKEN, ANOTHER_VOLUME},
 };
 use crate::{
     catalogue::{CATALOGUE_GROUP, Catalogue, CatalogueMachine, Command},
@@ -65,6 +65,8 @@ enum Found {
     Empty,
     /// One that runs with another token, and does not say what it has.
     Refusing,
+    /// One whose data is of another ordinal.
+    Misplaced,
     Nobody,
 }
 
@@ -107,6 +109,9 @@ impl Inner {
         let refused = |reason: &str| PlacementRefusal::Refused(reason.to_owned());
         let unreadable =
             |error: io::Error| PlacementRefusal::Unavailable(format!("what is here cannot be read: {error}"));
+        if let Some(why) = self.misplaced() {
+            return Err(refused(&why));
+        }
         let identity = self.identity();
         let (Some(open), Some(membership)) = (self.catalogue.get(), identity.membership) else {
             return Err(refused("this broker has no data; ask one that has"));
@@ -183,6 +188,11 @@ impl Inner {
                          brokers together, so that they read the same one"
                     ));
                 }
+                Found::Misplaced => {
+                    return refused(format!(
+                        "broker {ordinal} has {ANOTHER_VOLUME}, which may have all its data; give each broker its own volume"
+                    ));
+                }
                 Found::Itself(_) => format!("broker {ordinal} has its data, and goes on with it"),
                 Found::Empty => format!("broker {ordinal} has lost its data, and comes in as a new one"),
                 Found::Nobody => format!(
@@ -220,6 +230,7 @@ impl Inner {
             (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Found::Empty,
             (_, Ok(Some(_))) => Found::Stranger,
             (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Found::Refusing,
+            (_, Err(error)) if error.to_string().contains(ANOTHER_VOLUME) => Found::Misplaced,
             _ => Found::Nobody,
         }
     }

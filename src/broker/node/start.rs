@@ -159,6 +159,11 @@ impl Node {
         inner.consumers().begin(inner.run());
         tracing::info!(node = inner.id(), uuid = inner.identity().uuid, run = inner.run(), "starts");
         inner.spawn(listen(links, inner.clone()));
+        // It runs on, and says which cluster it is of: the operator keeps a volume of another one by that.
+        if let Some(why) = inner.misplaced() {
+            tracing::error!(why, "its catalogue is not opened");
+            return Ok(Self(inner));
+        }
         inner.spawn(inner.clone().bring_put_off());
         if inner.identity().membership.is_some() {
             // Whoever adopts it by a link may be at it as well.

@@ -343,3 +343,35 @@ async fn who_a_node_is_can_be_asked_while_its_place_in_a_cluster_is_written() {
     })
     .await;
 }
+
+/// As where volumes that were retained are bound to claims in another order.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_the_data_of_another_place_takes_no_part_and_says_whose_that_is() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        for ordinal in 0..3 {
+            cluster.stop(ordinal).await;
+        }
+        for (ordinal, of) in [(0, 0), (1, 2), (2, 1)] {
+            let directory = cluster.settings(of).directory;
+            cluster.start_as(Settings { directory, ..cluster.settings(ordinal) }).await;
+        }
+        let (phase, message) = cluster.node(1).phase();
+        assert!(phase == Phase::Starting && message.contains("that of broker 2"), "{message}");
+        assert!(cluster.node(1).membership().is_some(), "nobody is to take its volume for an empty one");
+        assert_eq!(cluster.node(1).was_formed(), None, "its catalogue is not open");
+        for ordinal in 0..3 {
+            let refused = cluster.node(ordinal).recover(true).await.unwrap_err().to_string();
+            assert!(refused.contains("the volume of another broker"), "{refused}");
+        }
+
+        for ordinal in [1, 2] {
+            cluster.stop(ordinal).await;
+        }
+        for ordinal in [1, 2] {
+            cluster.start(ordinal).await;
+        }
+        cluster.all_serve().await;
+    })
+    .await;
+}
