@@ -368,3 +368,21 @@ async fn a_user_whose_permissions_cannot_be_gets_its_new_password_and_keeps_thos
         .await;
     }
 }
+
+/// A pod keeps its address in its status while its machine is silent, and another broker may be given it.
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_answers_at_the_address_of_another_one_is_not_taken_for_that() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    let routes_asked = Arc::new(Mutex::new(Vec::<&str>::new()));
+    let heard = Arc::clone(&routes_asked);
+    let answer = move |call: &InMemoryCall| {
+        heard.lock().unwrap().push(call.route);
+        (call.route == routes::NODE).then(|| json!(node(1, Phase::Serving, Some("c"))))
+    };
+    with_broker(&server, answer, async {
+        let asked = routes_asked.lock().unwrap().clone();
+        assert!(asked.contains(&routes::NODE) && !asked.contains(&routes::CLUSTER), "{asked:?}");
+    })
+    .await;
+}

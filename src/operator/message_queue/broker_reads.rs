@@ -45,7 +45,12 @@ pub(crate) async fn brokers(
             };
             let is_stranger = answer.as_ref().err().and_then(CallError::refusal);
             let is_stranger = is_stranger.is_some_and(|refusal| refusal.reason == Refusal::Unauthorized);
-            (*ordinal, answer.map_err(|error| chain(&error)), is_stranger)
+            // The status of a pod keeps an address that another one may have by now, and all brokers show the same certificate.
+            let answer = match answer {
+                Ok(node) if node.ordinal != *ordinal => Err(format!("broker {} answers at its address", node.ordinal)),
+                answer => answer.map_err(|error| chain(&error)),
+            };
+            (*ordinal, answer, is_stranger)
         })
     });
     let answers = join_all(calls).await;
