@@ -95,6 +95,8 @@ pub(crate) struct Channel {
     pub(crate) prefetch: Option<NonZeroU16>,
     /// What all consumers together may hold unsettled.
     pub(crate) shared_prefetch: Option<NonZeroU16>,
+    /// That is used up, and those of its consumers that acknowledge are paused.
+    pub(crate) is_paused: bool,
     /// Deliveries that there is no room for under `shared_prefetch`, or no memory to keep; each consumer's window bounds them.
     pub(crate) held: Held<Delivery>,
     pub(crate) unsettled: Unsettled,
@@ -126,11 +128,14 @@ impl Channel {
         self.unsettled.len() > 0 || self.incoming.is_some() || self.confirms.as_ref().is_some_and(Confirms::is_waiting)
     }
 
+    /// Whether its shared prefetch is used up.
+    pub(crate) fn is_full(&self) -> bool {
+        self.shared_prefetch.is_some_and(|most| self.unsettled.len() >= usize::from(most.get()))
+    }
+
     /// Whether one more delivery may go out.
     pub(crate) fn has_room(&self) -> bool {
-        !self.is_abandoned
-            && self.shared_prefetch.is_none_or(|most| self.unsettled.len() < usize::from(most.get()))
-            && self.keeping.allows(self.unsettled.len() + 1)
+        !self.is_abandoned && !self.is_full() && self.keeping.allows(self.unsettled.len() + 1)
     }
 
     /// Deliveries that came for it and are not settled, whether or not the client has them.

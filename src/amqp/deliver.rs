@@ -76,17 +76,18 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         self.deliver_held(number);
     }
 
-    /// Passes on what was held, as far as there is room now.
+    /// Passes on what was held, as far as there is room now. Consumers get more only where some is left.
     pub(crate) fn deliver_held(&mut self, number: u16) {
         while let Some(channel) = self.channels.get(number) {
             if !channel.has_room() {
-                return;
+                break;
             }
-            let Some((consumer, delivery)) = channel.held.pop_front() else { return };
+            let Some((consumer, delivery)) = channel.held.pop_front() else { break };
             let before = self.wire.output.len();
             self.deliver(number, consumer, delivery);
             self.passed_on(consumer, 1, before);
         }
+        self.pause_or_resume(number);
     }
 
     fn deliver(&mut self, number: u16, id: ConsumerId, delivery: Delivery) {

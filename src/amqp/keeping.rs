@@ -125,8 +125,12 @@ impl Keeping {
     }
 }
 
-/// Tells the session what the consumers of a channel may have unsettled, where that has changed.
+/// Tells the session what the consumers of a channel may have unsettled, where that has changed. Of those that are paused it
+/// is told when they are resumed.
 pub(crate) fn limit_consumers(channel: &Channel, session: &impl Session) {
+    if channel.is_paused {
+        return;
+    }
     for (id, consumer) in channel.consumers.iter().filter(|(_, consumer)| !consumer.no_ack) {
         session.limit(*id, channel.limit(consumer.prefetch));
     }

@@ -20,6 +20,7 @@
 //! | `announced.rs` | a large frame that has begun to come, and whose memory that is |
 //! | `unread.rs` | what the client has not taken yet, and whose memory that is |
 //! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
+//! | `pauses.rs` | consumers get nothing while their shared prefetch is used up |
 //! | `pace.rs` | how fast work may be asked for that nothing else waits for |
 //! | `convert.rs`, `arguments.rs` | between the protocol's words and the domain's |
 //! | `settings.rs` | what may be set of this protocol |
@@ -57,6 +58,7 @@ mod methods;
 mod output;
 mod pace;
 mod patience;
+mod pauses;
 mod settings;
 mod slots;
 mod unread;

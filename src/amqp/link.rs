@@ -32,6 +32,7 @@ use crate::{
     leave,
     pace::Pace,
     patience::{Patience, unfinished},
+    pauses::Resumed,
     unread::{LITTLE, Unread},
     wire::Wire,
 };
@@ -127,6 +128,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) made_tags: u64,
     /// Of its own changes of shared prefetches.
     pub(crate) prefetch_pace: Pace,
+    pub(crate) resumed: Resumed,
     /// Channels whose clients are to be told of confirms.
     pub(crate) with_news: Vec<u16>,
     pub(crate) alarm: Alarm,
@@ -178,6 +180,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             number: CONNECTIONS.fetch_add(1, Ordering::Relaxed),
             made_tags: 0,
             prefetch_pace: Pace::default(),
+            resumed: Resumed::default(),
             with_news: Vec::new(),
             alarm: Alarm::default(),
             method: (0, 0),
@@ -515,6 +518,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         if let Poll::Ready(stop) = self.poll_patience(cx) {
             return Poll::Ready(stop);
         }
+        self.poll_resumed(cx);
         self.poll_heartbeat(cx, waiting)
     }
 

@@ -510,6 +510,10 @@ impl SessionPort for Session {
         }
     }
 
+    fn pause(&self, consumer: ConsumerId) {
+        self.node.limit(consumer.0, Some(0));
+    }
+
     fn taken(&self, consumer: ConsumerId, deliveries: u32) {
         if !self.logs.taken(consumer, deliveries) {
             self.node.grant(consumer.0, deliveries);

@@ -168,6 +168,10 @@ pub trait Session: Send + Sync + 'static {
     /// This consumer may have so many deliveries unsettled from now on; no limit where there is none.
     fn limit(&self, consumer: ConsumerId, prefetch: Option<NonZeroU16>);
 
+    /// This consumer is handed nothing more until the next [`Session::limit`]; deliveries under way still come. It stays a
+    /// consumer of its queue in all else. One of a log goes on: it takes nothing from others.
+    fn pause(&self, consumer: ConsumerId);
+
     /// So many deliveries of this consumer were passed on to the client, or given back: as many more may come.
     fn taken(&self, consumer: ConsumerId, deliveries: u32);
 

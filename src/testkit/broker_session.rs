@@ -114,6 +114,10 @@ impl Session for FakeSession {
         self.shared.state().limit(consumer, prefetch);
     }
 
+    fn pause(&self, consumer: ConsumerId) {
+        self.shared.state().pause(consumer);
+    }
+
     fn taken(&self, consumer: ConsumerId, deliveries: u32) {
         self.shared.state().taken(consumer, deliveries);
     }

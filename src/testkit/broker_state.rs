@@ -51,6 +51,7 @@ struct Consumer {
     window: u32,
     memory: Arc<Share>,
     unsettled: u16,
+    is_paused: bool,
 }
 
 #[derive(Debug)]
@@ -382,8 +383,17 @@ impl State {
         let mut memory = self.windows.share(Work::Reading);
         // It has no bound.
         let _ = memory.try_take(1);
-        self.consumers
-            .insert(id, Consumer { session, subscription, window: WINDOW, memory: Arc::new(memory), unsettled: 0 });
+        self.consumers.insert(
+            id,
+            Consumer {
+                session,
+                subscription,
+                window: WINDOW,
+                memory: Arc::new(memory),
+                unsettled: 0,
+                is_paused: false,
+            },
+        );
         self.hand_out(&name);
         self.changed();
         Ok(id)
@@ -408,9 +418,16 @@ impl State {
     pub(crate) fn limit(&mut self, id: ConsumerId, prefetch: Option<NonZeroU16>) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         consumer.subscription.prefetch = prefetch;
+        consumer.is_paused = false;
         let name = consumer.subscription.queue.clone();
         self.hand_out(&name);
         self.changed();
+    }
+
+    pub(crate) fn pause(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.consumers.get_mut(&id) {
+            consumer.is_paused = true;
+        }
     }
 
     pub(crate) fn taken(&mut self, id: ConsumerId, deliveries: u32) {
@@ -434,7 +451,7 @@ impl State {
                 .filter_map(|(turn, id)| Some((turn, consumers.get(id)?)))
                 .filter(|(_, consumer)| {
                     let most = consumer.subscription.prefetch.map_or(u16::MAX, std::num::NonZeroU16::get);
-                    consumer.window > 0 && consumer.unsettled < most
+                    !consumer.is_paused && consumer.window > 0 && consumer.unsettled < most
                 })
                 .max_by_key(|(turn, consumer)| (consumer.subscription.priority, std::cmp::Reverse(*turn)))
                 .map(|(turn, _)| turn);

@@ -75,8 +75,10 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             channel.by_tag.insert(tag.clone(), consumer);
             let known = Consumer { tag: tag.clone(), no_ack, is_cancelled: false, prefetch, room: Arc::clone(room) };
             channel.consumers.insert(consumer, known);
-            // Memory may have become short meanwhile, or be so no more.
-            if !no_ack && channel.limit(prefetch) != limit {
+            if !no_ack && channel.is_paused {
+                session.pause(consumer);
+            } else if !no_ack && channel.limit(prefetch) != limit {
+                // Memory has become short meanwhile, or is so no more.
                 session.limit(consumer, channel.limit(prefetch));
             }
             if !nowait {
@@ -86,6 +88,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         // Some may be for a consumer that was cancelled before: they are given back.
         early.into_iter().try_for_each(|event| link.on_event(event))?;
         subscribed.map_err(Exception::from)?;
+        link.pause_or_resume(number);
         Ok(())
     };
     link.ask(number, request, subscribed).await

@@ -22,6 +22,13 @@ const PER_CONSUMER: Duration = Duration::from_micros(100);
 /// What it counts for all connections together, which have the same links.
 const PER_CONSUMER_OF_ALL: Duration = Duration::from_micros(20);
 
+/// Counts that leaders were told so many limits of consumers, and gives how long the next ones are to wait.
+pub(crate) fn count_limits<S, T>(link: &Link<'_, S, T>, limits: usize) -> Duration {
+    let limits = u32::try_from(limits).unwrap_or(u32::MAX);
+    let of_all = link.settings.prefetch_pace.count(PER_CONSUMER_OF_ALL * limits);
+    link.prefetch_pace.count(PER_CONSUMER * limits).max(of_all)
+}
+
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'_, S, T>,
     number: u16,
@@ -37,9 +44,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if method.global {
         channel.shared_prefetch = most;
         limit_consumers(channel, session);
-        let consumers = u32::try_from(channel.consumers.len()).unwrap_or(u32::MAX);
-        let of_all = link.settings.prefetch_pace.count(PER_CONSUMER_OF_ALL * consumers);
-        pause = link.prefetch_pace.count(PER_CONSUMER * consumers).max(of_all);
+        let consumers = channel.consumers.len();
+        pause = count_limits(link, consumers);
     } else {
         channel.prefetch = most;
     }

@@ -7,7 +7,7 @@ use ferrymq_amqp::codec::{
     BasicReject, ChannelClose, Method, QueueDelete,
 };
 use ferrymq_testkit::FakeBroker;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, closed};
 
@@ -301,4 +301,54 @@ async fn a_connection_has_ten_thousand_consumers_and_no_more() {
     client.send(1, BasicConsume { queue: "q1".into(), ..Default::default() }).await;
     let (code, text) = client.connection_closed().await;
     assert!(code == 530 && text.contains("10000 consumers"), "{code} {text}");
+}
+
+/// A worker that may have one message of `q` and `other` together, and has one of `q`.
+async fn busy_worker(broker: &FakeBroker) -> Client {
+    let mut worker = with_messages(broker, 0).await;
+    worker.declare(1, "other").await;
+    qos(&mut worker, 1, true).await;
+    worker.consume(1, "q", "a").await;
+    worker.consume(1, "other", "b").await;
+    worker.publish(1, "q", b"long").await;
+    assert_eq!(worker.delivered(1).await.1, "long");
+    worker
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_channel_that_is_full_leaves_the_messages_of_its_other_queues_to_others_until_it_has_room() {
+    let broker = FakeBroker::new();
+    let mut worker = busy_worker(&broker).await;
+    // Neither of these gives it room.
+    qos(&mut worker, 1, true).await;
+    worker.consume(1, "other", "c").await;
+    worker.publish(1, "other", b"next").await;
+    worker.sync(1).await;
+    assert_eq!(broker.depth("other"), Some((1, 0)));
+    worker.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    let (next, body) = worker.delivery(1).await;
+    assert_eq!((next.redelivered, &*body), (false, &b"next"[..]));
+    // It is full again at once, and is paused a little later.
+    sleep(Duration::from_secs(2)).await;
+    worker.publish(1, "q", b"last").await;
+    worker.sync(1).await;
+    assert_eq!(broker.depth("q"), Some((1, 0)));
+    qos(&mut worker, 2, true).await;
+    assert_eq!(worker.delivered(1).await.1, "last");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_is_slower_to_hand_out_has_its_turn_on_a_channel_that_was_paused() {
+    let broker = FakeBroker::new();
+    let mut worker = busy_worker(&broker).await;
+    worker.publish(1, "q", b"quick").await;
+    worker.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    assert_eq!(worker.delivered(1).await.1, "quick");
+    sleep(Duration::from_millis(500)).await;
+    worker.publish(1, "other", b"slow").await;
+    worker.publish(1, "q", b"quick").await;
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(broker.depth("other"), Some((0, 1)));
+    worker.send(1, BasicAck { delivery_tag: 2, multiple: false }).await;
+    assert_eq!(worker.delivered(1).await.1, "slow");
 }

@@ -396,6 +396,24 @@ async fn a_consumer_that_may_hold_more_gets_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_consumer_that_is_paused_stays_and_gets_nothing_until_it_is_limited_again() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        client.declare("q").await;
+        let consumer = client.consume("q", 1).await;
+        client.session.pause(consumer);
+        client.publish("q", "0").await;
+        client.all_confirmed().await;
+        let state = client.session.declare_queue(queue("q")).await.unwrap();
+        assert_eq!((state.messages, state.consumers), (1, 1));
+        client.session.limit(consumer, std::num::NonZeroU16::new(1));
+        assert_eq!(bodies(&client.receive(1).await), ["0"]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_exclusive_queue_is_of_its_session_and_goes_with_it() {
     in_time(async {
         let cluster = Cluster::of(1).await;
