@@ -265,6 +265,12 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         self.ends_at = Some(Box::pin(sleep_until(Instant::now() + LAST_REQUESTS)));
     }
 
+    /// Whether the client has gone without the answer that it wanted. Its request may have waited in the socket for long, as
+    /// while this broker was paused, and the client have gone on at another one.
+    pub(crate) fn has_given_up(&self, nowait: bool) -> bool {
+        !nowait && self.wire.has_gone()
+    }
+
     /// Whether a request waits.
     pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()

@@ -15,6 +15,10 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     method: QueuePurge,
 ) -> Result<(), Stop> {
     let (queue, session) = (link.queue(number, method.queue)?, link.session);
+    if link.has_given_up(method.nowait) {
+        tracing::info!(user = %link.peer.user, queue = queue.as_str(), "a queue is not purged: who asked for that has gone");
+        return Ok(());
+    }
     let purged = move |link: &mut Link<'_, S, T>, messages: Result<u64, Refusal>| {
         let messages = messages.map_err(Exception::from)?;
         if !method.nowait {

@@ -1,9 +1,12 @@
 //! Exchanges, queues, bindings, and what is refused about them.
 
-use ferrymq_amqp::codec::{
-    BasicConsume, ChannelClose, ChannelFlow, ChannelOpen, ExchangeBind, ExchangeDeclare, ExchangeDelete, Method,
-    QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk, QueuePurge, QueuePurgeOk, QueueUnbind, Table,
-    TxSelect,
+use ferrymq_amqp::{
+    Settings,
+    codec::{
+        BasicConsume, ChannelClose, ChannelFlow, ChannelOpen, ExchangeBind, ExchangeDeclare, ExchangeDelete, Method,
+        QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk, QueuePurge, QueuePurgeOk, QueueUnbind,
+        Table, TxSelect,
+    },
 };
 use ferrymq_testkit::FakeBroker;
 
@@ -238,4 +241,24 @@ async fn a_channel_must_be_open_once_and_within_the_limit() {
     let mut client = Client::connected(&FakeBroker::new()).await;
     client.send(2048, ChannelOpen::default()).await;
     assert_eq!(client.connection_closed().await.0, 530);
+}
+
+#[tokio::test]
+async fn nothing_is_purged_or_deleted_for_a_client_that_wanted_an_answer_and_has_gone() {
+    let broker = FakeBroker::new();
+    let mut client = Client::watched(&broker, Settings::default(), 1 << 20, |_| true);
+    client.log_in("guest", "guest").await;
+    client.tune(0, 0, 0).await;
+    client.method(0).await;
+    client.open(1).await;
+    client.declare(1, "q").await;
+    client.publish(1, "q", b"m").await;
+    for (nowait, left) in [(false, [Some((1, 0)); 2]), (true, [Some((0, 0)), None])] {
+        client.send(1, QueuePurge { queue: "q".into(), nowait, ..Default::default() }).await;
+        client.sync(1).await;
+        let purged = broker.depth("q");
+        client.send(1, QueueDelete { queue: "q".into(), nowait, ..Default::default() }).await;
+        client.sync(1).await;
+        assert_eq!([purged, broker.depth("q")], left);
+    }
 }
