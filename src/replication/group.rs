@@ -106,7 +106,7 @@ pub struct GroupView {
     pub learners: BTreeSet<NodeId>,
     /// Index of the last entry that the machine has applied.
     pub applied: u64,
-    /// On the leader: the voters that have all that is committed, or nearly.
+    /// On the leader: the voters that have all that is committed, or nearly, and can be sent what comes next.
     pub in_sync: BTreeSet<NodeId>,
     /// On the leader: entries that the voter furthest behind has not got.
     pub lag: u64,
@@ -192,6 +192,7 @@ pub struct Group<M: Machine> {
     id: GroupId,
     node: NodeId,
     raft: Raft<Types, Host<M>>,
+    transport: Arc<dyn Transport>,
     machine: Arc<Mutex<M>>,
     pub(crate) log: GroupLog,
     snapshot: SnapshotFile,
@@ -257,7 +258,8 @@ impl<M: Machine> Group<M> {
         let begun = async {
             let parts = (machine.clone(), log.clone(), snapshot.clone(), store.pages());
             let host = blocking(move || Host::new(parts.0, parts.1, parts.2, parts.3)).await?;
-            let network = Network { group: id, transport, log: log.clone(), outgoing: outgoing.clone() };
+            let network =
+                Network { group: id, transport: transport.clone(), log: log.clone(), outgoing: outgoing.clone() };
             let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;
             // Openraft tells of no members until its task has run, which it has once it answers anything.
             raft.is_initialized().await.map_err(io::Error::other)?;
@@ -279,6 +281,7 @@ impl<M: Machine> Group<M> {
             id,
             node,
             raft,
+            transport,
             machine,
             log,
             snapshot,
@@ -491,11 +494,12 @@ impl<M: Machine> Group<M> {
         if let Some(replication) = &metrics.replication {
             for (node, matched) in replication {
                 let behind = last.saturating_sub(matched.map_or(0, |id| id.index));
-                let heard = was_heard(metrics, *node, HEARD_WITHIN);
+                // Heartbeats take another lane, and few entries pile up behind one that does not get through.
+                let follows = was_heard(metrics, *node, HEARD_WITHIN) && self.transport.carries_entries(*node);
                 if voters.contains(node) && *node != self.node {
                     lag = lag.max(behind);
                 }
-                if voters.contains(node) && (*node == self.node || (behind <= IN_SYNC_WITHIN && heard)) {
+                if voters.contains(node) && (*node == self.node || (behind <= IN_SYNC_WITHIN && follows)) {
                     in_sync.insert(*node);
                 }
             }

@@ -64,6 +64,11 @@ pub trait Transport: Send + Sync + 'static {
         request: Bytes,
         timeout: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, TransportError>> + Send + '_>>;
+
+    /// Whether there is a connection for [`Lane::Bulk`] to a node now. Only a transport whose lanes can fail one by one has to say.
+    fn carries_entries(&self, _target: NodeId) -> bool {
+        true
+    }
 }
 
 /// Why no answer came.

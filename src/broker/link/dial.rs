@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_replication::{Lane, NodeId, TransportError, task};
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncReadExt, AsyncWriteExt as _},
     task::JoinSet,
     time::{Instant, interval, timeout},
 };
@@ -35,8 +35,14 @@ const PING: Duration = Duration::from_millis(500);
 /// A connection on which nothing came for so long is given up.
 const SILENCE: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 << 10;
+/// More than fits into one packet, a jumbo frame included, and little enough for the narrowest link that is of use.
+const PROBE_BYTES: usize = 10 << 10;
 const LANES: usize = 3;
-/// The lane of what is asked and told, counted from 0.
+/// The lane of votes and heartbeats, counted from 0.
+const CONTROL: usize = 0;
+/// That of entries and snapshots.
+const BULK: usize = 1;
+/// That of what is asked and told.
 pub(super) const WORK: usize = 2;
 
 struct Open {
@@ -87,7 +93,21 @@ impl Peer {
 
     /// Whether no lane is open. A node that answers on any of them runs, though it may be out of reach.
     pub(crate) fn is_silent(&self) -> bool {
-        self.lanes.iter().all(|lane| lane.lock().unwrap_or_else(PoisonError::into_inner).is_none())
+        !(0..LANES).any(|lane| self.is_open(lane))
+    }
+
+    /// Whether all lanes are open.
+    pub(crate) fn is_whole(&self) -> bool {
+        (0..LANES).all(|lane| self.is_open(lane))
+    }
+
+    /// Whether the lane of entries is open. That says nothing of the disk at the other end: pings do not wait for it.
+    pub(crate) fn carries_entries(&self) -> bool {
+        self.is_open(BULK)
+    }
+
+    fn is_open(&self, lane: usize) -> bool {
+        self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// The highest level that it supports, where it is within reach.
@@ -103,8 +123,8 @@ impl Peer {
         limit: Duration,
     ) -> Result<Bytes, TransportError> {
         let lane = match lane {
-            Lane::Control => 0,
-            Lane::Bulk => 1,
+            Lane::Control => CONTROL,
+            Lane::Bulk => BULK,
         };
         self.ask(lane, limit, |out, number| out.send_to(group, number, request)).await
     }
@@ -112,6 +132,11 @@ impl Peer {
     /// Asks, and waits for the answer.
     pub(crate) async fn call(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
         self.ask(WORK, limit, |out, number| out.send(Kind::Call, number, request)).await
+    }
+
+    /// As [`Peer::call`], over the lane of heartbeats. Only for what is small, and needs no order with what is told.
+    pub(crate) async fn call_urgently(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
+        self.ask(CONTROL, limit, |out, number| out.send(Kind::Call, number, request)).await
     }
 
     /// Tells; it may be lost where the connection is. What is told arrives in order.
@@ -154,11 +179,19 @@ async fn keep_up<R: Receive>(
     receiver: Option<Arc<R>>,
 ) {
     let mut told = String::new();
+    let mut is_in_doubt = false;
     loop {
-        let error = match link(&*network, &address, &hello).await {
+        let linked = match link(&*network, &address, &hello).await {
+            Ok((mut socket, theirs)) if is_in_doubt => probe(&mut socket).await.map(|()| (socket, theirs)),
+            linked => linked,
+        };
+        let error = match linked {
             Ok((socket, theirs)) => {
                 told.clear();
-                serve(&theirs, socket, &slot, receiver.as_deref()).await
+                let error = serve(&theirs, socket, &slot, receiver.as_deref()).await;
+                // Where only large packets are dropped, each new connection would open, and fall silent at its first entry.
+                is_in_doubt = usize::from(hello.lane) == BULK + 1 && error.kind() == io::ErrorKind::TimedOut;
+                error
             }
             Err(error) => error,
         };
@@ -175,6 +208,24 @@ async fn keep_up<R: Receive>(
 async fn link(network: &dyn Network, address: &str, hello: &Hello) -> io::Result<(Stream, Hello)> {
     let connecting = find_within(LOOKUP_TIMEOUT, network, address).await?;
     connect(connecting, address, hello).await
+}
+
+/// Sends a ping that fills packets over a new connection, and waits for its answer.
+async fn probe(socket: &mut Stream) -> io::Result<()> {
+    let ping = frame::head(Kind::Ping, 0, &[0; PROBE_BYTES], 0);
+    let exchange = async {
+        socket.output.write_all(&ping).await?;
+        socket.output.flush().await?;
+        let mut buffer = BytesMut::with_capacity(ping.len());
+        while frame::take(&mut buffer)?.is_none() {
+            if socket.input.read_buf(&mut buffer).await? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
+            }
+        }
+        Ok(())
+    };
+    let too_late = |_| io::Error::new(io::ErrorKind::TimedOut, "large packets do not get through; is the MTU right?");
+    timeout(SILENCE, exchange).await.map_err(too_late)?
 }
 
 /// Looks up where a question is to go. That is a step of its own, so that it does not count towards the time for the answer.

@@ -55,13 +55,18 @@ impl Reach {
 }
 
 impl Inner {
-    /// Whether this node and another one are connected to each other now. Leadership is given by this.
+    /// Whether this node and another one are connected to each other now, this one by all lanes. Leadership is given by this.
     pub(super) fn is_linked(&self, node: NodeId) -> bool {
-        self.reaches(node) && self.reach.is_connected(node)
+        self.links.peer(node).is_some_and(|peer| peer.is_whole()) && self.reach.is_connected(node)
     }
 
-    /// As [`Inner::is_linked`], but the other node has some time to connect, and this node itself counts. What a node has is taken
-    /// away by this.
+    /// Whether entries that are sent to a node can come there. This node itself counts.
+    pub(super) fn can_send_entries(&self, node: NodeId) -> bool {
+        node == self.id() || self.links.peer(node).is_some_and(|peer| peer.carries_entries())
+    }
+
+    /// As [`Inner::is_linked`], but only the lane of calls counts, the other node has some time to connect, and this node itself
+    /// counts. What a node has is taken away by this.
     pub(super) fn is_within_reach(&self, node: NodeId) -> bool {
         self.reaches(node) && !self.reach.is_overdue(node)
     }

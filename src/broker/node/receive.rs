@@ -259,6 +259,10 @@ impl Transport for Backstage {
             }
         })
     }
+
+    fn carries_entries(&self, target: NodeId) -> bool {
+        self.0.upgrade().is_some_and(|node| node.can_send_entries(target))
+    }
 }
 
 /// Notes which run of a node says hello; gives whether another one did before it. What an earlier run has sent may come last:

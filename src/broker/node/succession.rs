@@ -1,5 +1,5 @@
 //! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that is to leave a shard, or
-//! that no majority reaches.
+//! that has no working links with a majority.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
@@ -33,16 +33,18 @@ impl Inner {
         }
     }
 
-    /// Hands a group to the preferred node, or to any where no majority is within reach here. Only to one that is linked with a
-    /// majority: another would not be elected, or would hand it on again.
+    /// Hands a group to the preferred node, or to any where no majority is within reach here and can be sent entries. Only to
+    /// one that is linked with a majority: another would not be elected, or would hand it on again.
     async fn move_leader<M: Machine>(&self, group: &Group<M>, preferred: Option<NodeId>, told: &mut Told) {
         let view = group.view();
-        if !view.leadership.leading || !self.accepts.load(Ordering::Relaxed) {
+        // One that is elected and can send no entries never gets as far as `leading`, and its heartbeats keep others from it.
+        if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
             return;
         }
-        let is_isolated = !is_majority(&view, |node| self.is_within_reach(node));
-        for &to in &view.in_sync {
-            let is_preferred = preferred == Some(to) && self.takes_leadership(to);
+        let is_isolated = !is_majority(&view, |node| self.is_within_reach(node) && self.can_send_entries(node));
+        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_send_entries(*node)).collect();
+        for &to in view.in_sync.iter().chain(&cut_off) {
+            let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
             if to == self.id() || !(is_preferred || is_isolated) {
                 continue;
             }
@@ -52,7 +54,7 @@ impl Inner {
                     tracing::warn!(
                         shard = group.id(),
                         to,
-                        "most mirrors are not linked with this broker both ways: another one is to lead"
+                        "the links between this broker and most mirrors do not fully work: another one is to lead"
                     );
                 }
                 return group.transfer_leadership(to).await;
@@ -74,6 +76,9 @@ impl Inner {
     }
 
     /// Whether a node is in sync, and linked with a majority. `if_untold` stands for the latter where the node does not say it.
+    ///
+    /// One that can be sent no entries needs a majority without this node, which has more than it and does not vote for it. It
+    /// refuses to take over, but the heartbeats end, and the others elect one of them.
     async fn can_follow<M: Machine>(&self, group: &Group<M>, to: NodeId, if_untold: bool, told: &mut Told) -> bool {
         let linked = match told.get(&to).cloned() {
             Some(linked) => linked,
@@ -81,14 +86,22 @@ impl Inner {
         };
         // Only now: the answer may have taken its time.
         let view = group.view();
-        let can = linked.as_ref().map_or(if_untold, |linked| is_majority(&view, |node| linked.contains(&node)));
+        let is_in_sync = view.in_sync.contains(&to);
+        let can = match &linked {
+            None => is_in_sync && if_untold,
+            Some(linked) if is_in_sync => is_majority(&view, |node| linked.contains(&node)),
+            Some(linked) => {
+                !self.can_send_entries(to) && is_majority(&view, |node| node != self.id() && linked.contains(&node))
+            }
+        };
         told.insert(to, linked);
-        can && view.in_sync.contains(&to)
+        can
     }
 
+    /// Asks over the lane that a hand-over takes too: that of calls may be the one that has failed.
     async fn ask_linked(&self, node: NodeId) -> Option<Vec<NodeId>> {
         let peer = self.links.peer(node)?;
-        let reply = peer.call(encode(&Call::Linked), ANSWERS_WITHIN).await.ok()?;
+        let reply = peer.call_urgently(encode(&Call::Linked), ANSWERS_WITHIN).await.ok()?;
         match decode(&reply) {
             Ok(Reply::Linked(nodes)) => Some(nodes),
             _ => None,

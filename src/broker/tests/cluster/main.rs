@@ -32,6 +32,7 @@ mod cut_off;
 mod damage;
 mod deleting;
 mod draining;
+mod lanes;
 mod levels;
 mod links;
 mod logs;

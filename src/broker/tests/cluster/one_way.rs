@@ -5,7 +5,7 @@ use tokio::sync::watch;
 use super::*;
 
 /// One queue in each shard.
-async fn queues(client: &Client) -> Vec<String> {
+pub(crate) async fn queues(client: &Client) -> Vec<String> {
     let names: Vec<String> = (0..12).map(|number| format!("q{number}")).collect();
     for name in &names {
         client.declare(name).await;
