@@ -83,6 +83,10 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 break;
             }
             let Some((consumer, delivery)) = channel.held.pop_front() else { break };
+            // Consumers of logs are not paused, and could take all room for ever: the others are resumed where one gets some.
+            if delivery.id.reader.is_some() {
+                self.pause_or_resume(number);
+            }
             let before = self.wire.output.len();
             self.deliver(number, consumer, delivery);
             self.passed_on(consumer, 1, before);

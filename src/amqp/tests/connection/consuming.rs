@@ -6,6 +6,7 @@ use ferrymq_amqp::codec::{
     BasicAck, BasicCancel, BasicCancelOk, BasicConsume, BasicGet, BasicNack, BasicQos, BasicRecover, BasicRecoverAsync,
     BasicReject, ChannelClose, Method, QueueDelete,
 };
+use ferrymq_core::ConsumerId;
 use ferrymq_testkit::FakeBroker;
 use tokio::time::{sleep, timeout};
 
@@ -351,4 +352,30 @@ async fn a_queue_that_is_slower_to_hand_out_has_its_turn_on_a_channel_that_was_p
     assert_eq!(broker.depth("other"), Some((0, 1)));
     worker.send(1, BasicAck { delivery_tag: 2, multiple: false }).await;
     assert_eq!(worker.delivered(1).await.1, "slow");
+}
+
+/// Consumers of logs are not paused: while they have something to read, one of their deliveries waits for any room.
+#[tokio::test(start_paused = true)]
+async fn a_queue_has_its_turn_on_a_channel_that_logs_keep_full() {
+    let broker = FakeBroker::new();
+    let mut worker = with_messages(&broker, 0).await;
+    qos(&mut worker, 1, true).await;
+    worker.consume(1, "q", "q").await;
+    broker.hold_deliveries();
+    for log in ["first", "second"] {
+        worker.declare(1, log).await;
+        worker.publish(1, log, log.as_bytes()).await;
+        worker.consume(1, log, log).await;
+    }
+    broker.change_deliveries(|delivery| delivery.id.reader = Some(ConsumerId(0)));
+    broker.release_deliveries();
+    assert_eq!(worker.delivered(1).await.1, "first");
+    worker.publish(1, "q", b"task").await;
+    worker.sync(1).await;
+    assert_eq!(broker.depth("q"), Some((1, 0)));
+    worker.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    assert_eq!(worker.delivered(1).await.1, "second");
+    assert_eq!(broker.depth("q"), Some((0, 1)), "it waits for room before what the logs send next");
+    worker.send(1, BasicAck { delivery_tag: 2, multiple: false }).await;
+    assert_eq!(worker.delivered(1).await.1, "task");
 }
