@@ -1,6 +1,6 @@
 //! How the pod of a broker is taken away, which is made anew then: by an eviction, as `kubectl drain` does it. What the operator
 //! knows of the pods may be seconds old, and so may what whoever drains a machine knows: the API server compares both with the
-//! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always.
+//! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always, unless the budget is shut.
 
 use k8s_openapi::{
     api::{core::v1::Pod, policy::v1::Eviction},

@@ -1,7 +1,7 @@
 //! At most as many brokers may be evicted at once as leave every queue its majority; one in any case where all are well,
 //! because a machine that can never be drained costs more than a queue with a single mirror being away for a moment. A
 //! broker that is not ready may be evicted always: it serves nothing, and its volume stays. Where a volume does not stay, as
-//! somebody deleted it, and has what is nowhere else, none may go.
+//! somebody deleted it, and has what is nowhere else, none may go, ready or not.
 //!
 //! Kubernetes counts pods that are ready, and a broker is ready long before it has all that it is to hold. So the budget is
 //! what the mirrors that are in sync can spare now. It shrinks as soon as a broker goes, and grows again when that one is
@@ -28,21 +28,28 @@ use crate::{
 };
 
 pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> PodDisruptionBudget {
+    // With `AlwaysAllow` Kubernetes evicts a pod that is not ready without a look at the budget, also at one of none.
+    let unready = if is_shut(observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
     PodDisruptionBudget {
         metadata: object_meta(cluster, names::pod_disruption_budget(&cluster.name)),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(i32::try_from(evictable(cluster, observed)).unwrap_or(1))),
             selector: Some(selector(cluster)),
-            unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
+            unhealthy_pod_eviction_policy: Some(unready.to_owned()),
             ..PodDisruptionBudgetSpec::default()
         }),
         ..PodDisruptionBudget::default()
     }
 }
 
+/// Whether a broker would take along what is nowhere else: a budget cannot name one pod, so none may go.
+fn is_shut(observed: &Observed) -> bool {
+    observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal))
+}
+
 /// How many brokers may be evicted now.
 fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
-    if observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal)) {
+    if is_shut(observed) {
         return 0;
     }
     let most = u64::from(with_recorded_mirrors(cluster, observed.resource.as_ref()).tolerated_failures().max(1));
@@ -221,6 +228,18 @@ mod tests {
         let going = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
         observed.claims.insert(2, serde_json::from_value(going).unwrap());
         assert_eq!(evictable(THREE, &observed), Some(IntOrString::Int(0)));
+    }
+
+    #[test]
+    fn who_takes_along_what_is_nowhere_else_is_not_evicted_for_not_being_ready() {
+        let policy = |observed: &Observed| {
+            pod_disruption_budget(&cluster(THREE), observed).spec.unwrap().unhealthy_pod_eviction_policy.unwrap()
+        };
+        let mut observed = with(vec![shard(1, &[1, 2, 3], &[1, 2]), shard(2, &[3], &[3])]);
+        assert_eq!(policy(&observed), "AlwaysAllow", "its volume stays");
+        let going = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
+        observed.claims.insert(2, serde_json::from_value(going).unwrap());
+        assert_eq!(policy(&observed), "IfHealthyBudget", "a drain takes it as soon as it is not ready");
     }
 
     #[test]
