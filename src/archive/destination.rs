@@ -137,8 +137,26 @@ impl Destination {
             .checked_call(path.clone(), async move { store.put_opts(&path, PutPayload::from(object), options).await });
         match self.within(&action, write).await? {
             Ok(_) => Ok(Put::Written),
-            Err(object_store::Error::AlreadyExists { .. }) => Ok(Put::Exists),
+            // The library says so of every 409, by which a store also refuses a write that meets another request, and keeps none.
+            Err(conflict @ object_store::Error::AlreadyExists { .. }) => match self.is_there(&action, name).await? {
+                true => Ok(Put::Exists),
+                false => {
+                    let reason = format!("it was not taken, and is not there: {}", sentence_of(&conflict));
+                    Err(self.trouble(action, reason, Trouble::Failed))
+                }
+            },
             Err(error) => Err(self.error(action, &error)),
+        }
+    }
+
+    /// Whether there is an object of this name, which is not read for that.
+    async fn is_there(&self, action: &str, name: &str) -> Result<bool, DestinationError> {
+        let (store, path) = (self.store.clone(), self.path(action, name)?);
+        let look = self.checked_call(path.clone(), async move { store.head(&path).await });
+        match self.within(action, look).await? {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            Err(error) => Err(self.error(action.to_owned(), &error)),
         }
     }
 
@@ -384,6 +402,20 @@ mod tests {
     use tokio::task::{spawn_blocking, yield_now};
 
     use super::*;
+
+    /// A folder in its place is refused as a store refuses a write that meets another one.
+    #[tokio::test]
+    async fn no_object_is_said_to_be_there_for_a_conflict_alone() {
+        let directory = TempDir::new().unwrap();
+        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let in_the_way = directory.path().join("part");
+        std::fs::create_dir(&in_the_way).unwrap();
+        let put = || destination.put_new("part", Bytes::from_static(b"content"));
+        assert_eq!(put().await.unwrap_err().trouble, Trouble::Failed);
+        std::fs::remove_dir(&in_the_way).unwrap();
+        assert_eq!(put().await.unwrap(), Put::Written);
+        assert_eq!(put().await.unwrap(), Put::Exists);
+    }
 
     /// A broker's own disk, and the names of the others, need the same threads.
     #[test]

@@ -306,6 +306,16 @@ async fn what_fails_for_a_moment_is_tried_again() {
 
 #[tokio::test]
 #[ignore = "needs a server: cargo xtask test backups"]
+async fn a_write_that_ends_in_a_conflict_is_to_be_tried_again() {
+    let store = Store::start();
+    let archive = store.faulty_archive(&[Fault::Status(409)]).await;
+    let error = archive.put_log(part(1, 5)).await.unwrap_err();
+    assert_eq!(trouble(&error), Some(Trouble::Failed), "{error}");
+    assert_eq!(archive.put_log(part(1, 5)).await.unwrap(), Put::Written);
+}
+
+#[tokio::test]
+#[ignore = "needs a server: cargo xtask test backups"]
 async fn what_goes_on_failing_is_told() {
     let store = Store::start();
     let archive = store.faulty_archive(&[Fault::Status(503); 8]).await;
