@@ -47,7 +47,9 @@ pub(super) async fn write<M: Machine>(
         _ => id,
     };
     let written = write_parts((contact, archive), (group, term), (&state, &id), behind, progress).await;
+    // Where only the answer to its last write was lost, it is a base: another leader may have made a backup of it by now.
     if written.is_err()
+        && archive.base(group.id(), &id).await.is_err_and(|error| error.is_lost())
         && let Err(error) = archive.remove_base(group.id(), &id).await
     {
         tracing::debug!(shard = group.id(), %id, %error, "what there is of a base was not removed");

@@ -293,6 +293,26 @@ async fn who_leads_no_more_finishes_no_base() {
     assert_eq!(left, [""; 0]);
 }
 
+/// As where the answer to its last write was lost: the next leader goes on behind it, and makes backups of it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_base_stays_that_is_in_the_archive_though_its_writer_has_failed() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (archive, archiver) = archive_in(&directory);
+    have_applied(&group, Bytes::from_static(b"word")).await;
+    let (first, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let takes_effect = async || {
+        for id in archive.abandoned_bases(7, u64::MAX).await.unwrap() {
+            archive.put_base(&Base { id, ..first.clone() }).await.unwrap();
+        }
+        group.stop().await;
+    };
+    let progress = |_: u64| block_in_place(|| Handle::current().block_on(takes_effect()));
+    let written = base::write(&archiver.contact, led(&group), base::Behind::default(), progress).await;
+    assert!(written.is_err(), "{written:?}");
+    assert_eq!(archive.bases(7).await.unwrap().len(), 2);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_leads_removes_what_another_one_left_of_a_base_that_was_killed_at_it() {
     let directory = TempDir::new().unwrap();
