@@ -4,20 +4,20 @@ use std::fs;
 
 /// The share of what there is that a broker may take before publishers wait: the rest is for what is under way by then.
 const SHARE: f64 = 0.6;
-/// Bytes of a page, as in `/proc`: on every platform that FerryMQ is built for.
-const PAGE_BYTES: u64 = 4096;
 /// Where nothing can be found out.
 const UNKNOWN: u64 = 1 << 30;
 
 /// Bytes of memory that this process takes (resident); 0 where that cannot be found out. Pages of files, such as the program
 /// itself, do not count: the system takes them back before it kills anybody.
 pub(crate) fn used() -> u64 {
-    fs::read_to_string("/proc/self/statm").ok().and_then(|statm| resident_in(&statm)).unwrap_or(0)
+    // Some kernels for ARM have pages of 16 or 64 KiB.
+    let page_bytes = rustix::param::page_size() as u64;
+    fs::read_to_string("/proc/self/statm").ok().and_then(|statm| resident_in(&statm, page_bytes)).unwrap_or(0)
 }
 
-fn resident_in(statm: &str) -> Option<u64> {
+fn resident_in(statm: &str, page_bytes: u64) -> Option<u64> {
     let pages = |field| statm.split_whitespace().nth(field)?.parse::<u64>().ok();
-    Some(pages(1)?.saturating_sub(pages(2)?) * PAGE_BYTES)
+    Some(pages(1)?.saturating_sub(pages(2)?) * page_bytes)
 }
 
 /// Bytes of memory beyond which publishers wait, where the configuration does not say.
@@ -50,8 +50,13 @@ mod tests {
     fn a_broker_may_take_a_share_of_the_memory_there_is() {
         assert_eq!(total_in("MemFree: 1 kB\nMemTotal:  1000 kB\n"), Some(1_024_000));
         assert_eq!(share_of(1000), 600);
-        assert_eq!(resident_in("9 3 1 0\n"), Some(8192));
+        assert_eq!(resident_in("9 3 1 0\n", 4096), Some(8192));
         assert!(used() > 0);
         assert!(default_high_water() > 0);
+    }
+
+    #[test]
+    fn large_pages_count_as_large_as_they_are() {
+        assert_eq!(resident_in("9 3 1 0\n", 64 << 10), Some(128 << 10));
     }
 }
