@@ -6,6 +6,7 @@ use std::{
     env,
     io::IsTerminal,
     path::{Path, PathBuf},
+    pin::pin,
     process::ExitCode,
     time::Duration,
 };
@@ -146,9 +147,21 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
     let ordinal = name.rsplit('-').next().and_then(|ordinal| ordinal.parse().ok());
     let ordinal = ordinal.with_context(|| format!("FERRYMQ_NODE_NAME is '{name}', which does not end in a number"))?;
     let zone = env::var("FERRYMQ_ZONE").ok().filter(|zone| !zone.is_empty());
-    let running = ferrymq_server::start(configuration, ordinal, zone).await?;
+    let mut stop = pin!(asked_to_stop());
+    // Not dropped half done, while tasks that it has spawned go on.
+    let start = pin!(ferrymq_server::start(configuration, ordinal, zone));
+    let running = tokio::select! {
+        // It listens first: the first process of a container gets no signal that it does not listen for.
+        biased;
+        () = &mut stop => {
+            tracing::info!("was asked to stop before it had started");
+            // To return would be to wait for the thread that opens the journal. It has no clients to let go yet.
+            std::process::exit(0)
+        }
+        started = start => started?,
+    };
     tokio::select! {
-        () = asked_to_stop() => {
+        () = stop => {
             running.stop().await;
             Ok(())
         }

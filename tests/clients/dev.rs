@@ -14,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use ferrymq_admin_api::Configuration;
 use tempfile::TempDir;
 
 /// How long anything that dev is waited for may take, on a machine that does other things too.
@@ -109,9 +110,33 @@ impl Home {
         dev
     }
 
+    /// The configuration of its first broker.
+    fn configuration(&self) -> PathBuf {
+        self.folder.path().join("data/shop/shop-0.json")
+    }
+
+    /// Runs a `ferrymq broker` on the data of its first broker, with other ports. What that prints is its log.
+    pub(crate) fn start_broker(&self) -> Dev {
+        let first: Configuration = serde_json::from_slice(&fs::read(self.configuration()).unwrap()).unwrap();
+        let anywhere = || "127.0.0.1:0".to_owned();
+        let configuration = Configuration {
+            link_listen: anywhere(),
+            admin_listen: anywhere(),
+            metrics_listen: None,
+            listeners: Vec::new(),
+            ..first
+        };
+        let file = self.folder.path().join("broker.json");
+        fs::write(&file, serde_json::to_vec(&configuration).unwrap()).unwrap();
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"exec "$@" 2>&1"#, "sh"]).arg(binary()).args(["broker", "--config"]).arg(file);
+        shell.env("FERRYMQ_NODE_NAME", "shop-0").env("FERRYMQ_LOG", "info");
+        Dev::start(shell)
+    }
+
     /// What `ferrymq ctl` says of its first broker.
     pub(crate) fn ctl(&self, command: &str) -> String {
-        let config = self.folder.path().join("data/shop/shop-0.json");
+        let config = self.configuration();
         let output = Command::new(binary()).args(["ctl", "--config"]).arg(config).arg(command).output().unwrap();
         let told = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "ctl {command}: {told}{}", String::from_utf8_lossy(&output.stderr));

@@ -239,6 +239,17 @@ fn ctrl_c_stops_cleanly_and_soon() {
     }
 }
 
+/// The first process of a container gets no signal that it does not listen for; here such a signal ends it with a failure.
+#[test]
+fn a_broker_stops_when_it_is_asked_to_before_its_data_is_open() {
+    let home = Home::with(&small_shop());
+    let _dev = home.start();
+    let mut broker = home.start_broker();
+    broker.wait_for("another process has the data open");
+    broker.signal("TERM");
+    assert!(broker.ended(Duration::from_secs(10)).success());
+}
+
 #[test]
 fn a_second_dev_on_the_same_data_is_refused() {
     let home = Home::with(&small_shop());
