@@ -408,13 +408,14 @@ impl Consumers {
         (before != prefetch).then_some((entry.shard, entry.attachment.queue))
     }
 
-    /// A consumer's queue is gone.
-    pub(crate) fn gone(&self, consumer: u64) {
-        if let Some(entry) = self.state().remove(consumer) {
-            let event = Event::ConsumerGone { channel: entry.channel, consumer: ConsumerId(consumer) };
-            // The session may be going.
-            let _ = entry.events.send(event);
-        }
+    /// A consumer's queue is gone, or is another one's alone. Gives shard and queue, where that is new.
+    pub(crate) fn gone(&self, consumer: u64) -> Option<(u32, u64)> {
+        let mut state = self.state();
+        let entry = state.remove(consumer)?;
+        let event = Event::ConsumerGone { channel: entry.channel, consumer: ConsumerId(consumer) };
+        // The session may be going.
+        let _ = entry.events.send(event);
+        Some((entry.shard, entry.attachment.queue))
     }
 
     /// Whether it takes long to put together what a leader of a shard is to know.

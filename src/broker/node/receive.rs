@@ -123,7 +123,7 @@ impl Inner {
                 self.on_outcomes(shard, run, vec![(sequence, Outcome::Missed { queues })]);
             }
             Notice::Earlier { shard, run, than } => self.on_outcomes(shard, run, vec![(0, Outcome::Earlier { than })]),
-            Notice::Gone { consumer } => self.consumers().gone(consumer),
+            Notice::Gone { consumer } => self.on_gone(consumer),
             Notice::Claims { shard, term, claims } => self.on_claims(from, shard, term, claims),
             Notice::Holds { shard, term, held } => {
                 if let Some(replica) = self.replica(shard) {
@@ -282,6 +282,30 @@ fn same(a: &str, b: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{gateway::NewConsumer, node::fixture::leader};
+
+    #[tokio::test]
+    async fn a_consumer_that_an_earlier_leader_ends_keeps_nobody_from_its_queue() {
+        let (node, queue, _) = leader().await;
+        let exclusive = || {
+            node.consumers().add(NewConsumer {
+                session: 1,
+                channel: 1,
+                events: ferrymq_core::events().0,
+                shard: queue.shard,
+                queue: queue.id,
+                prefetch: None,
+                priority: 0,
+                exclusive: true,
+                memory: node.memory().clone(),
+            })
+        };
+        let (replica, first, second) = (node.replica(queue.shard).unwrap(), exclusive(), exclusive());
+        assert_eq!(replica.group.machine().attach(node.id(), &first), Some(true));
+        // The other node said so while it led.
+        node.on_notice(2, Notice::Gone { consumer: first.consumer });
+        assert_eq!(replica.group.machine().attach(node.id(), &second), Some(true));
+    }
 
     #[test]
     fn a_node_starts_once_though_its_earlier_run_is_heard_of_behind_it() {

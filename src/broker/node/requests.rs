@@ -443,6 +443,15 @@ impl Inner {
         })
     }
 
+    /// Another node has ended a consumer. It may lead no more, and who does may have been told of that consumer.
+    pub(super) fn on_gone(&self, consumer: u64) {
+        self.telling.of_one(|| {
+            if let Some((shard, queue)) = self.consumers().gone(consumer) {
+                self.tell_leader(shard, Notice::Detach { shard, queue, consumer });
+            }
+        });
+    }
+
     /// A consumer has passed on so many deliveries.
     pub(crate) fn grant(&self, consumer: u64, deliveries: u32) {
         self.telling.of_one(|| {
