@@ -25,6 +25,7 @@ use crate::{
         plan::Plan,
         reclaim,
         restart::Restart,
+        scale::Step,
         scaling,
         trouble::Trouble,
         volumes, zones,
@@ -101,6 +102,11 @@ pub(crate) async fn carry_out(
         Forming::Wait(_) | Forming::Done | Forming::DataLost(_) | Forming::Foreign(_) => {}
     }
     look_after(resource, cluster, observed, plan, context, done).await;
+    // Forming waits for every broker, also for one whose claim is refused.
+    if matches!((&plan.forming, &plan.scale.step), (Forming::Wait(_), Step::Retemplate)) {
+        let scaling = scaling::carry_out(resource, cluster, observed, &plan.scale.step, context);
+        aside("scaling", cluster, context, done, scaling).await;
+    }
     if matches!(plan.forming, Forming::Finish | Forming::Done) {
         zones::tell(cluster, observed).await?;
         let scaling = scaling::carry_out(resource, cluster, observed, &plan.scale.step, context);

@@ -67,6 +67,17 @@ pub(crate) enum Step {
 }
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
+    let scale = by_members(cluster, observed);
+    // A spec that is refused may ask for volumes that are too small, or for no pods at all.
+    let is_refused = matches!(scale.step, Step::Refused { .. } | Step::TooFull { .. });
+    if !is_refused && shrink::is_template_refused(cluster, observed, scale.replicas) {
+        return Scale { replicas: scale.replicas, step: Step::Retemplate };
+    }
+    scale
+}
+
+/// What follows from who belongs to the cluster, and who is to.
+fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
     if wanted == 0 {
         if let Some(why) = lost_by_stopping(cluster, observed) {

@@ -12,6 +12,7 @@ use crate::{
     message_queue::{
         dereference::Observed,
         scale::{Step, is_emptied, most_mirrors, pods_for},
+        trial::CLAIM_GOES,
         volumes::{self, Size},
     },
     names, quantity,
@@ -86,6 +87,15 @@ pub(crate) fn next(
 /// The broker that is emptied to get a smaller volume.
 fn draining(view: &ClusterStatus, wanted: u32) -> Option<u32> {
     view.nodes.iter().find(|node| node.draining && node.ordinal < wanted).map(|node| node.ordinal)
+}
+
+/// Whether one of so many brokers is refused its claim, and the template has a size that is not asked for any more: a quota or a
+/// `LimitRange` may allow the one that is.
+pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, brokers: u32) -> bool {
+    let is_other = |template: u64| template != volumes::wanted(cluster, observed).bytes;
+    observed.pod_refusal.as_ref().is_some_and(|why| !why.contains(CLAIM_GOES))
+        && (0..brokers).any(|ordinal| !observed.claims.contains_key(&ordinal))
+        && template_size(observed.stateful_set.as_ref()).is_some_and(is_other)
 }
 
 fn template_size(set: Option<&StatefulSet>) -> Option<u64> {
@@ -225,6 +235,29 @@ mod tests {
         assert_eq!(decided(&observed), (3, Step::Retemplate));
         let step = decide(&cluster("{replicas: 3, storage: {size: 1.2Gi}}"), &observed).step;
         assert!(matches!(step, Step::Await(_)), "{step:?}");
+    }
+
+    #[test]
+    fn a_template_whose_claims_are_refused_gets_the_size_that_is_asked_for_now() {
+        // The third broker has left for a volume of 1Gi, which a LimitRange does not allow.
+        let mut observed = observed("1Gi", &[(0, 9, false), (1, 9, false), (3, 9, false)]);
+        observed.pods.remove(&2);
+        observed.brokers.remove(&2);
+        observed.claims.remove(&2);
+        let is_made_anew = |size: &str, observed: &Observed| {
+            let cluster = cluster(&format!("{{replicas: 4, storage: {{size: {size}}}}}"));
+            decide(&cluster, observed).step == Step::Retemplate
+        };
+        assert!(!is_made_anew("2Gi", &observed), "nothing was refused");
+        observed.pod_refusal = Some("pvc data-orders-2 is being deleted".to_owned());
+        assert!(!is_made_anew("2Gi", &observed), "the next claim is yet to be tried");
+        observed.pod_refusal = Some("minimum storage usage per PersistentVolumeClaim is 2Gi".to_owned());
+        assert!(!is_made_anew("1Gi", &observed), "the next template would be the same");
+        assert!(is_made_anew("2Gi", &observed), "the size is put back");
+        observed.view = None;
+        assert!(is_made_anew("2Gi", &observed), "no broker has to say anything for that");
+        (0..4).for_each(|ordinal| claim(&mut observed, ordinal, "2Gi", false));
+        assert!(!is_made_anew("2Gi", &observed), "it is the pod that is refused");
     }
 
     #[test]

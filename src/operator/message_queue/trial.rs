@@ -25,7 +25,7 @@ const FIRST_PAUSE: u64 = 1;
 const LONGEST_PAUSE: u64 = 60;
 
 /// How a StatefulSet says that a pod waits for its old claim to go, whatever it is made of.
-const CLAIM_GOES: &str = "is being deleted";
+pub(super) const CLAIM_GOES: &str = "is being deleted";
 
 /// What brokers served with last.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
