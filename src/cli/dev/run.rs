@@ -147,7 +147,9 @@ pub async fn run<L: Launch>(
         shown: None,
         last: None,
     };
-    let reconciler = Reconciler::new(cluster.name.clone(), place, clients, mirrors)?;
+    let mut reconciler = Reconciler::new(cluster.name.clone(), place, clients, mirrors)?;
+    // There is no last good state yet: a reconciler that wants nothing takes away all that is recorded.
+    reconciler.want(desired.topics.clone(), desired.users.clone())?;
 
     let mut stop = pin!(stop);
     let started = tokio::select! {

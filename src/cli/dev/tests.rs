@@ -408,6 +408,20 @@ async fn a_topic_that_went_while_dev_did_not_run_is_taken_away_at_the_next_start
 }
 
 #[tokio::test]
+async fn a_start_that_cannot_record_its_file_takes_nothing_away() {
+    let (home, cluster) = (Home::new(), FakeCluster::default());
+    let dev = home.start(&cluster);
+    dev.paper.shows("shop is ready").await;
+    dev.stop().await;
+
+    home.save(&SHOP.replace("Delete}", "Delete, queues: [{name: payments}]}"));
+    fs::create_dir(home.path("data/shop/topics.json.new")).unwrap();
+    let (error, _) = home.start(&cluster).ended().await;
+    assert!(error.starts_with("cannot write ") && error.contains("topics.json.new"), "{error}");
+    assert!(cluster.known().removed.is_empty());
+}
+
+#[tokio::test]
 async fn a_slip_in_the_api_version_of_a_topic_takes_nothing_away() {
     let (home, cluster) = (Home::new(), FakeCluster::default());
     let dev = home.start(&cluster);
