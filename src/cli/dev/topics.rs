@@ -94,8 +94,11 @@ pub(super) fn owner_uid(resource: &str) -> String {
 pub(super) fn recorded(before: &[Declared], wanted: &[CheckedTopic]) -> Vec<Declared> {
     let wanted: Vec<_> = wanted.iter().map(Declared::of).collect();
     let mut going = gone(before, &wanted);
-    // Its policy is for the end of its resource. This is an edit, which Kubernetes refuses: it must cost no messages.
-    for renamed in going.iter_mut().filter(|old| wanted.iter().any(|new| new.resource == old.resource)) {
+    // Its policy is for the end of its resource. This is an edit, of the topic's name or of the namespace, by which Kubernetes
+    // deletes nothing: it must cost no messages.
+    let is_wanted =
+        |old: &Declared| wanted.iter().any(|new| new.resource.rsplit('/').next() == old.resource.rsplit('/').next());
+    for renamed in going.iter_mut().filter(|old| is_wanted(old)) {
         renamed.deletion_policy = DeletionPolicy::Retain;
     }
     going.into_iter().chain(wanted).collect()
@@ -175,6 +178,16 @@ mod tests {
         let before = recorded(&[], &topics(&[("created", ", name: one")]));
         let after = recorded(&before, &topics(&[("created", ", name: two")]));
         assert_eq!(after.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["one", "two"]);
+    }
+
+    #[test]
+    fn a_topic_whose_resource_has_another_namespace_now_is_not_deleted() {
+        let mut wanted = topics(&[("created", ", deletionPolicy: Delete")]);
+        let before = recorded(&[], &wanted);
+        wanted[0].namespace = "shop".to_owned();
+        let after = recorded(&before, &wanted);
+        let deleted: Vec<_> = after.iter().map(|topic| (topic.resource.as_str(), topic.removal().delete)).collect();
+        assert_eq!(deleted, [("default/created", false), ("shop/created", true)]);
     }
 
     #[test]
