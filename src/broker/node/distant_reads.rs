@@ -8,8 +8,11 @@ use std::{
 };
 
 use ferrymq_queue::QueueId;
-use ferrymq_replication::NodeId;
-use tokio::sync::{OnceCell, Semaphore};
+use ferrymq_replication::{NodeId, task};
+use tokio::{
+    sync::{OnceCell, OwnedSemaphorePermit, Semaphore, oneshot},
+    task::JoinSet,
+};
 
 use super::logs::WAIT;
 use crate::shard::LogBatch;
@@ -42,14 +45,22 @@ struct Shared {
 
 /// The reads of a node at others.
 pub(super) struct DistantReads {
-    waiting: Semaphore,
-    prompt: Semaphore,
+    waiting: Arc<Semaphore>,
+    prompt: Arc<Semaphore>,
     shared: Mutex<HashMap<DistantRead, Shared>>,
+    /// Those that have a turn.
+    requests: Mutex<JoinSet<()>>,
 }
 
 impl DistantReads {
     pub(super) fn new() -> Self {
-        Self { waiting: Semaphore::new(WAITING), prompt: Semaphore::new(PROMPT), shared: Mutex::default() }
+        let (waiting, prompt) = (Arc::new(Semaphore::new(WAITING)), Arc::new(Semaphore::new(PROMPT)));
+        Self { waiting, prompt, shared: Mutex::default(), requests: Mutex::new(JoinSet::new()) }
+    }
+
+    /// Ends the requests that are under way: they would keep their links open.
+    pub(super) fn stop(&self) {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
 
     fn shared(&self) -> MutexGuard<'_, HashMap<DistantRead, Shared>> {
@@ -61,7 +72,7 @@ impl DistantReads {
     pub(super) async fn read<A, F>(&self, read: DistantRead, ask: A) -> Option<LogBatch>
     where
         A: Fn(Duration) -> F,
-        F: Future<Output = Option<LogBatch>>,
+        F: Future<Output = Option<LogBatch>> + Send + 'static,
     {
         let reader = self.join(read);
         let answer = reader.answer.get_or_init(move || self.ask_in_turn(ask)).await;
@@ -82,19 +93,35 @@ impl DistantReads {
     async fn ask_in_turn<A, F>(&self, ask: A) -> Option<LogBatch>
     where
         A: Fn(Duration) -> F,
-        F: Future<Output = Option<LogBatch>>,
+        F: Future<Output = Option<LogBatch>> + Send + 'static,
     {
-        if let Ok(_turn) = self.waiting.try_acquire() {
-            return ask(WAIT).await;
+        if let Ok(turn) = self.waiting.clone().try_acquire_owned() {
+            return self.begin(turn, ask(WAIT)).await.ok()?;
         }
-        let turn = self.prompt.acquire().await.ok()?;
-        let batch = ask(Duration::ZERO).await?;
+        let turn = self.prompt.clone().acquire_owned().await.ok()?;
+        let batch = self.begin(turn, ask(Duration::ZERO)).await.ok()??;
         if !batch.messages.is_empty() {
             return Some(batch);
         }
-        drop(turn);
-        let _turn = self.waiting.acquire().await.ok()?;
-        ask(SHORT_WAIT).await
+        let turn = self.waiting.clone().acquire_owned().await.ok()?;
+        self.begin(turn, ask(SHORT_WAIT)).await.ok()?
+    }
+
+    /// Begins a request. It has its turn until it ends, also where its reader goes: the other node does not hear of that.
+    fn begin<F>(&self, turn: OwnedSemaphorePermit, request: F) -> oneshot::Receiver<Option<LogBatch>>
+    where
+        F: Future<Output = Option<LogBatch>> + Send + 'static,
+    {
+        let (tell, told) = oneshot::channel();
+        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        while requests.try_join_next().is_some() {}
+        requests.spawn(task::bound(async move {
+            let answer = request.await;
+            drop(turn);
+            // Its reader may have gone.
+            let _ = tell.send(answer);
+        }));
+        told
     }
 }
 
@@ -121,10 +148,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use bytes::Bytes;
-    use tokio::{
-        task::JoinSet,
-        time::{Instant, sleep, sleep_until},
-    };
+    use tokio::time::{Instant, sleep, sleep_until, timeout};
 
     use super::*;
 
@@ -140,7 +164,7 @@ mod tests {
             Arc::new(Self { reads: DistantReads::new(), comes: Instant::now() + time, asked: AtomicUsize::new(0) })
         }
 
-        async fn answer(&self, wait: Duration) -> Option<LogBatch> {
+        async fn answer(self: Arc<Self>, wait: Duration) -> Option<LogBatch> {
             self.asked.fetch_add(1, Ordering::Relaxed);
             sleep_until(self.comes.min(Instant::now() + wait)).await;
             Some(if Instant::now() >= self.comes { message() } else { LogBatch::default() })
@@ -148,8 +172,8 @@ mod tests {
 
         /// Reads a log as a consumer does, until it has a message.
         async fn consume(self: Arc<Self>, log: u64) {
-            let this: &Self = &self;
-            let ask = move |wait: Duration| this.answer(wait);
+            let this: &Arc<Self> = &self;
+            let ask = move |wait: Duration| Arc::clone(this).answer(wait);
             while this.reads.read(start_of(log), ask).await.unwrap().messages.is_empty() {}
         }
     }
@@ -185,6 +209,19 @@ mod tests {
         let before = reading.asked.load(Ordering::Relaxed);
         consumers.join_all().await;
         assert!(reading.asked.load(Ordering::Relaxed) - before > 3000, "each has had its turn within a second");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_keeps_its_turn_when_its_consumer_goes() {
+        let (reads, asked) = (DistantReads::new(), AtomicUsize::new(0));
+        let unanswered = |_: Duration| {
+            asked.fetch_add(1, Ordering::Relaxed);
+            std::future::pending::<Option<LogBatch>>()
+        };
+        for _ in 0..1000 {
+            assert!(timeout(Duration::from_millis(1), reads.read(start_of(1), unanswered)).await.is_err());
+        }
+        assert_eq!(asked.load(Ordering::Relaxed), WAITING + PROMPT);
     }
 
     #[tokio::test(start_paused = true)]

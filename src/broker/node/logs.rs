@@ -92,11 +92,11 @@ impl Inner {
 
     async fn read_log_from(&self, node: NodeId, shard: u32, queue: QueueId, from: u64) -> Option<LogBatch> {
         let peer = self.links.peer(node)?;
-        let peer = &*peer;
-        let ask = move |wait: Duration| async move {
+        let ask = move |wait: Duration| {
             let wait = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
             let call = encode(&Call::ReadLog { shard, queue: queue.get(), from, wait });
-            LogBatch::decode(peer.call(call, WAIT + DISTANCE).await.ok()?).ok()
+            let peer = peer.clone();
+            async move { LogBatch::decode(peer.call(call, WAIT + DISTANCE).await.ok()?).ok() }
         };
         self.distant_reads.read(DistantRead { node, shard, queue, from }, ask).await
     }

@@ -501,6 +501,7 @@ impl Node {
             tracing::warn!("not all replicas stopped in time; what was confirmed is on disk all the same");
         }
         inner.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+        inner.distant_reads.stop();
         inner.links.close();
         inner.store.close();
     }
