@@ -72,6 +72,10 @@ pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) 
     let Some(((at, good), last)) = last else {
         let due = next(now).map(|next| format!("; that is due at {}", next.strftime("%FT%TZ")));
         plan.verify.as_ref()?;
+        // The retention may have taken the last one that was restored, and with it the time to count from.
+        if let Some(message) = backups.iter().find_map(|it| takes_too_long(it, now)) {
+            return says(Some(false), Reason::VerificationOverdue, message);
+        }
         let message = format!("no backup was restored yet to see whether it can be{}", due.unwrap_or_default());
         return says(None, Reason::NotVerified, message);
     };
@@ -91,6 +95,16 @@ pub(super) fn judge(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) 
         return says(Some(false), Reason::VerificationOverdue, message);
     }
     says(Some(true), Reason::Verified, format!("backup {name} was restored at {when}, and is as it was backed up"))
+}
+
+/// Says what a backup waits for that is being restored for too long.
+fn takes_too_long(resource: &Backup, now: Timestamp) -> Option<String> {
+    let waits = backup::condition_of(resource, ConditionType::RestoreVerified)?;
+    let began = waits.last_transition_time.0;
+    (backup::is_being_verified(resource) && since(began, now) > LATE).then(|| {
+        let (name, began) = (resource.name_any(), began.strftime("%FT%TZ"));
+        format!("backup {name} was to be restored at {began}, and that has not ended: {}", waits.message)
+    })
 }
 
 #[cfg(test)]
@@ -150,6 +164,25 @@ mod tests {
         failed.status = None;
         let with_failed = [both[0].clone(), Arc::new(failed)];
         assert!(due(&with_failed, "2026-11-22T05:00:00Z").is_some(), "nobody restores it");
+    }
+
+    #[test]
+    fn one_that_does_not_end_is_overdue_also_where_no_backup_is_kept_that_was_restored() {
+        // What asked for it may name a time long ago: the schedule goes by the backups that are kept.
+        let mut waits = made("a", "2026-11-21T02:00:00Z", Some(("2026-11-01T04:00:00Z", None)));
+        let progressing = json!({"type": "RestoreVerified", "status": "Unknown", "reason": "Progressing",
+            "message": "0/3 nodes are available", "lastTransitionTime": "2026-11-21T04:00:00Z"});
+        Arc::make_mut(&mut waits)
+            .status
+            .as_mut()
+            .unwrap()
+            .conditions
+            .push(serde_json::from_value(progressing).unwrap());
+        let says = |now| judge(&plan(), std::slice::from_ref(&waits), at(now)).unwrap();
+        assert_eq!(says("2026-11-21T04:30:00Z").reason, Reason::NotVerified);
+        let late = says("2026-11-21T05:30:00Z");
+        assert_eq!((late.status, late.reason), (Some(false), Reason::VerificationOverdue));
+        assert!(late.message.contains("0/3 nodes"), "{}", late.message);
     }
 
     #[test]
