@@ -5,7 +5,7 @@ use ferrymq_api::{Backup, BackupStatus, ConditionType, Reason, condition};
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{Api, ResourceExt, api::PostParams, runtime::events::EventType};
 
-use super::Stage;
+use super::{Stage, condition_of};
 use crate::{context::Context, error::ReconcileError};
 
 /// Writes the status where it says something new.
@@ -53,6 +53,8 @@ fn of(resource: &Backup, stage: &Stage) -> BackupStatus {
     let conditions = judge(stage)
         .into_iter()
         .map(|(kind, status, reason, message)| condition(&before.conditions, kind, status, reason, message, generation))
+        // It belongs to `status.verification`, which stays.
+        .chain(condition_of(resource, ConditionType::RestoreVerified).cloned())
         .collect();
     let mut status = BackupStatus { observed_generation: generation, conditions, ..before };
     if let Stage::Complete(_, archive) = stage {
@@ -139,6 +141,18 @@ mod tests {
             ended_at: None,
             message: "3 of 13 shards are in the archive".to_owned(),
         }
+    }
+
+    #[test]
+    fn a_backup_that_was_restored_is_not_taken_for_a_bad_one_while_its_deletion_waits() {
+        let time = "2026-11-22T12:00:00Z";
+        let status = serde_json::json!({"verification": {"request": "once", "time": time}, "conditions": [
+            {"type": "RestoreVerified", "status": "True", "reason": "Verified", "message": "", "lastTransitionTime": time},
+        ]});
+        let mut resource = resource();
+        resource.status = serde_json::from_value(status).unwrap();
+        resource.status = Some(of(&resource, &Stage::Waits(Reason::ClusterNotReady, "the deletion waits".to_owned())));
+        assert!(crate::backup::verified(&resource).is_some_and(|(_, restored)| restored));
     }
 
     #[test]
