@@ -16,6 +16,9 @@ use crate::{
 
 /// The last entries of a log that are looked at for a command: those of the log itself say nothing of the time.
 const LOOKED_AT: u64 = 64;
+/// Terms that a replica leaves out when it goes on alone. Others that are left keep their votes, and may have heard of leaders
+/// that it has missed: they would never follow it in the term of one of those.
+const TERMS_LEFT_OUT: u64 = 1 << 20;
 
 impl<M: Machine> Group<M> {
     /// Brings a new machine to where this one would be with all that is here, also what is not known to be committed. Nothing
@@ -62,7 +65,7 @@ impl<M: Machine> Group<M> {
         }
         let (last, term) = {
             let index = self.log.index();
-            (index.last(), index.vote().map_or(0, |vote| vote.leader_id.term) + 1)
+            (index.last(), index.vote().map_or(0, |vote| vote.leader_id.term) + 1 + TERMS_LEFT_OUT)
         };
         let next = last.map_or(0, |id| id.index + 1);
         let members = Membership::new_with_defaults(vec![alone.clone()], alone);

@@ -247,6 +247,32 @@ async fn the_last_of_three_goes_on_alone_with_all_that_it_has_and_takes_others_i
     .await;
 }
 
+/// It keeps its vote when it forgets, and nobody follows two leaders of one term.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_goes_on_alone_is_followed_by_one_that_has_heard_of_later_leaders() {
+    in_time(async {
+        let cluster = Cluster::of_three().await;
+        cluster.say("a").await;
+        cluster.all_have(&["a"]).await;
+        for node in 1..=3 {
+            cluster.stop(node).await;
+        }
+        cluster.start(2).await;
+        // Each time it hears of a leader of the next term, and gets no entry of it.
+        for _ in 0..2 {
+            cluster.group(2).apply_all().await.unwrap();
+        }
+        cluster.forget(2).await;
+        cluster.reopen(2).await;
+
+        cluster.start(1).await;
+        cluster.group(1).go_on_alone(1, Bytes::from("alone")).await.unwrap();
+        cluster.reconfigure(&BTreeSet::from([1, 2])).await;
+        cluster.all_have(&["a", "alone"]).await;
+    })
+    .await;
+}
+
 /// As with a shard that is made of what was left of another one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_made_with_all_there_is_leads_members_that_have_nothing_once_a_majority_has_it() {
