@@ -18,6 +18,21 @@ const PLACES: MostPlaces =
     MostPlaces { all: 20_000, of_one_address: 10_000, of_strangers: 2_000, patience: Duration::from_secs(2) };
 /// Clients that are told at a time that there is no place for them; others are let go without a word.
 const TOLD_AT_A_TIME: usize = 64;
+/// What a stranger can have a broker keep by stopping in the middle of a TLS handshake, about. No budget counts that.
+const HANDSHAKE_BYTES: u64 = 72 << 10;
+/// The part of a broker's memory that strangers can have so: one of so many.
+const FOR_HANDSHAKES: u64 = 8;
+/// Places for strangers, however little memory there is.
+const LEAST_STRANGERS: usize = 64;
+
+/// The places of a broker that may use so many bytes of memory.
+pub(crate) fn places(memory: u64, has_tls: bool) -> MostPlaces {
+    if !has_tls {
+        return PLACES;
+    }
+    let handshakes = usize::try_from(memory / FOR_HANDSHAKES / HANDSHAKE_BYTES).unwrap_or(usize::MAX);
+    MostPlaces { of_strangers: handshakes.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
+}
 
 /// Lets clients in.
 pub(crate) struct Admission {
@@ -28,11 +43,7 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(descriptors: Descriptors) -> Self {
-        Self::with(PLACES, descriptors)
-    }
-
-    pub(crate) fn with(places: MostPlaces, descriptors: Descriptors) -> Self {
+    pub(crate) fn new(places: MostPlaces, descriptors: Descriptors) -> Self {
         let told = Arc::new(Semaphore::new(TOLD_AT_A_TIME));
         Self { places: Places::new(places), descriptors, complaints: Complaints::default(), told }
     }
@@ -63,6 +74,15 @@ impl Admission {
                 })
             }
         }
+    }
+
+    /// The socket with which a client is served; `None` where it is closed, as it would keep a descriptor that is not for clients.
+    /// To be awaited before the next one is accepted. Those that are only told that there is no place are few, and soon gone.
+    pub(crate) async fn seat<B>(&self, admitted: &Admitted<B>, socket: TcpStream) -> Option<TcpStream> {
+        if admitted.is_turned_away() {
+            return Some(socket);
+        }
+        self.descriptors.move_into_room(socket).await.inspect_err(|error| self.not_accepted(error)).ok()
     }
 
     /// No client could be accepted.
@@ -135,5 +155,20 @@ impl<B: Broker> Broker for Door<B> {
         events: EventSender,
     ) -> Result<B::Session, Refusal> {
         self.broker.open(identity, host, events).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strangers_in_the_middle_of_a_tls_handshake_have_a_small_part_of_the_memory() {
+        for memory in [64 << 20, 150 << 20, 600 << 20, u64::MAX] {
+            let strangers = places(memory, true).of_strangers;
+            assert!(strangers as u64 * HANDSHAKE_BYTES <= memory / FOR_HANDSHAKES, "{strangers} with {memory} bytes");
+            assert_eq!(places(memory, false).of_strangers, PLACES.of_strangers);
+        }
+        assert_eq!(places(0, true).of_strangers, LEAST_STRANGERS);
     }
 }

@@ -1,13 +1,22 @@
 //! Descriptors: the files and sockets that a process may have open at a time. Without one a snapshot cannot be written, and
 //! a broker cannot go on; so clients are turned away before that hurts.
 
-use std::os::fd::{AsRawFd, RawFd};
+use std::{
+    io,
+    os::fd::{AsRawFd, RawFd},
+    time::Duration,
+};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::{net::TcpStream, time::sleep};
 
 /// What is kept for the journal, for snapshots, links, the admin API and the metrics: a quarter, within these bounds.
 const LEAST_KEPT: u64 = 512;
 const MOST_KEPT: u64 = 4096;
+
+/// How often it is looked whether a connection that has lost its place is closed, and how many times.
+const LOOK_EVERY: Duration = Duration::from_millis(1);
+const LOOKS: usize = 100;
 
 /// How many descriptors clients may use.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +48,27 @@ impl Descriptors {
     /// says how many are in use, whatever for.
     pub(crate) fn have_room_for(self, socket: &impl AsRawFd) -> bool {
         self.have_room_at(socket.as_raw_fd())
+    }
+
+    /// The socket of a client that has got a place, with a descriptor that is not kept. One that came when there was no room has
+    /// the place of a stranger, and takes that one's descriptor too: else the next one would take that for free room.
+    ///
+    /// # Errors
+    ///
+    /// None became free in time, as where a file got it; the socket is closed.
+    pub(crate) async fn move_into_room(self, socket: TcpStream) -> io::Result<TcpStream> {
+        if self.have_room_for(&socket) {
+            return Ok(socket);
+        }
+        let socket = socket.into_std()?;
+        for _ in 0..LOOKS {
+            sleep(LOOK_EVERY).await;
+            let lowest = socket.try_clone()?;
+            if self.have_room_for(&lowest) {
+                return TcpStream::from_std(lowest);
+            }
+        }
+        Err(io::Error::other("too many files are open; raise the limit (LimitNOFILE) of the container runtime"))
     }
 
     fn have_room_at(self, number: RawFd) -> bool {

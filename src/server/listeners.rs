@@ -118,7 +118,9 @@ pub(crate) async fn amqp<B: Broker>(
                         _ => &counts.refused,
                     };
                     counter.fetch_add(1, Ordering::Relaxed);
-                    if let Some(admitted) = admitted {
+                    if let Some(admitted) = admitted
+                        && let Some(socket) = clients.admission.seat(&admitted, socket).await
+                    {
                         connections.spawn(serve(admitted, tls.clone(), socket, address, clients.clone()));
                     }
                 }
@@ -219,7 +221,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::descriptors::Descriptors;
+    use crate::{admission::places, descriptors::Descriptors};
 
     #[tokio::test]
     async fn the_system_finds_out_when_a_client_without_heartbeats_is_gone() {
@@ -252,7 +254,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let accept = async { listener.accept().await.unwrap() };
         let (_client, (socket, address)) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), accept);
-        let (admission, (_stop, stop)) = (Arc::new(Admission::new(Descriptors::raise())), watch::channel(false));
+        let (admission, (_stop, stop)) =
+            (Arc::new(Admission::new(places(u64::MAX, false), Descriptors::raise())), watch::channel(false));
         let clients = Clients { broker: FakeBroker::new(), settings: Arc::default(), admission, stop };
         let admitted = clients.admission.admit(&socket, address, clients.broker.clone()).unwrap();
         let bytes = size_of_val(&serve(admitted, None, socket, address, clients));
@@ -279,7 +282,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let places = MostPlaces { all: 3, of_one_address: 3, of_strangers: 2, patience: Duration::ZERO };
-        let admission = Arc::new(Admission::with(places, Descriptors::raise()));
+        let admission = Arc::new(Admission::new(places, Descriptors::raise()));
         let (stop, stopped) = watch::channel(false);
         let clients = Clients { broker: FakeBroker::new(), settings: Arc::default(), admission, stop: stopped };
         let counts = ListenerCounts::of("amqp");

@@ -16,7 +16,7 @@ use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use crate::{
     VERSION,
     admin::Port,
-    admission::Admission,
+    admission::{self, Admission},
     archives,
     certificates::Certificates,
     complaints::Complaints,
@@ -193,7 +193,8 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         memory_of_input: ferrymq_core::Memory::new(node.memory().most() / 2),
         ..ferrymq_amqp::Settings::default()
     });
-    let admission = Arc::new(Admission::new(descriptors));
+    let has_tls = configuration.listeners.iter().any(|listener| listener.tls.is_some());
+    let admission = Arc::new(Admission::new(admission::places(memory_high_water, has_tls), descriptors));
     let served = Clients { broker: node.clone(), settings: amqp.clone(), admission, stop: stopping.clone() };
     let (mut addresses, mut counted) = (Vec::new(), Vec::new());
     for (listener, socket) in clients {

@@ -31,6 +31,15 @@ pub(crate) struct Broker {
 impl Broker {
     /// Starts it, and waits until it serves.
     pub(crate) async fn start() -> Self {
+        Self::start_with(&format!("-S -n {DESCRIPTORS}")).await
+    }
+
+    /// The same with so many descriptors, and no right to more.
+    pub(crate) async fn start_with_at_most(descriptors: usize) -> Self {
+        Self::start_with(&format!("-n {descriptors}")).await
+    }
+
+    async fn start_with(ulimit: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let [address, admin] = free_addresses();
         let anywhere = || "127.0.0.1:0".to_owned();
@@ -55,7 +64,7 @@ impl Broker {
         let file = folder.path().join("broker.json");
         fs::write(&file, serde_json::to_vec(&configuration).unwrap()).unwrap();
         // It ends with this test, however that ends.
-        let script = format!("ulimit -S -n {DESCRIPTORS} && exec setpriv --pdeathsig KILL -- \"$@\"");
+        let script = format!("ulimit {ulimit} && exec setpriv --pdeathsig KILL -- \"$@\"");
         let mut command = Command::new("sh");
         command.args(["-c", &script, "sh"]).arg(binary()).args(["broker", "--config"]).arg(&file);
         command.env("FERRYMQ_NODE_NAME", "besieged-0").stdin(Stdio::null());
@@ -94,6 +103,11 @@ impl Broker {
             let last: Vec<&str> = log.lines().rev().take(10).collect();
             panic!("the broker ended: {status}; it said last, the last first:\n{}", last.join("\n"));
         }
+    }
+
+    /// How many descriptors it has open.
+    pub(crate) fn descriptors(&self) -> usize {
+        fs::read_dir(format!("/proc/{}/fd", self.process.id())).unwrap().count()
     }
 
     /// The most bytes of memory that it ever had.

@@ -6,9 +6,9 @@
 //! | `client.rs` | a client that comes from another address, and says and reads what it is told to |
 //! | `crowd.rs` | those who besiege the broker |
 //! | `others.rs` | those who go on, and how long that takes them |
-//! | `main.rs` | the test |
+//! | `main.rs` | the tests |
 //!
-//! It takes thirty seconds, or as many as `FERRYMQ_SIEGE_SECONDS` says. The binary is the one that was built with the test, or the
+//! The siege takes thirty seconds, or as many as `FERRYMQ_SIEGE_SECONDS` says. The binary is the one that was built with the test, or the
 //! one that `FERRYMQ_BIN` names: `cargo xtask test siege` builds a release.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
@@ -25,7 +25,7 @@ use std::{
 
 use broker::{Broker, MEMORY, PATIENCE};
 use crowd::Crowd;
-use tokio::time::timeout;
+use tokio::{net::TcpStream, time::timeout};
 
 /// Of a hundred messages, one may take longer than this from its publisher to its consumer.
 const SLOWEST: Duration = Duration::from_millis(50);
@@ -52,4 +52,21 @@ async fn clients_of_another_address_go_on_while_a_broker_is_besieged() {
     assert!(idle.iter().all(client::Client::is_open), "idle connections were cut");
     assert!(memory < MEMORY, "it took {memory} bytes");
     assert!(slow < SLOWEST, "one message of a hundred took {slow:?} or longer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn strangers_get_none_of_the_descriptors_that_are_kept_for_the_disk_and_keep_no_client_out() {
+    // Half of them are for clients.
+    const DESCRIPTORS: usize = 512;
+    let mut broker = Broker::start_with_at_most(DESCRIPTORS).await;
+    let mut strangers = Vec::new();
+    for _ in 0..DESCRIPTORS * 3 / 2 {
+        strangers.push(TcpStream::connect(broker.address).await.unwrap());
+    }
+    // Connections are accepted in order: these come behind all strangers.
+    let others = others::go_on(broker.address, Instant::now() + Duration::from_secs(1));
+    timeout(PATIENCE, others).await.expect("the others get in");
+    broker.check_runs();
+    let open = broker.descriptors();
+    assert!(open < DESCRIPTORS * 5 / 8, "{open} descriptors of {DESCRIPTORS} are open");
 }

@@ -8,5 +8,5 @@ use crate::project::Project;
 pub(super) fn run(project: &Project, name: Option<&str>, tally: &mut Tally) -> anyhow::Result<()> {
     let binary = binary::build(project)?;
     let mut tests = target(project, "siege");
-    tally.run(tests.arg("--nocapture").args(name).env("FERRYMQ_BIN", binary))
+    tally.run(tests.args(["--test-threads", "1", "--nocapture"]).args(name).env("FERRYMQ_BIN", binary))
 }
