@@ -1,5 +1,7 @@
 //! Messages that tell which they are, put into RabbitMQ and looked for in FerryMQ.
 
+use std::time::{Duration, Instant};
+
 use futures::StreamExt;
 use lapin::{
     BasicProperties, Channel, ExchangeKind,
@@ -11,6 +13,8 @@ use crate::rabbit::channel;
 
 /// Publishes that may wait for their confirm.
 const WINDOW: usize = 500;
+/// How long messages that were given back may take to be there again.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A durable queue of this type, bound to the exchange `orders` by `NAME.#`.
 pub(crate) async fn declare(channel: &Channel, name: &str, kind: &str) {
@@ -113,4 +117,12 @@ pub(crate) async fn count(uri: &str, queue: &str) -> u32 {
     let count = channel.queue_declare(queue.into(), declared, FieldTable::default()).await.unwrap().message_count();
     connection.close(200, "done".into()).await.unwrap();
     count
+}
+
+/// Waits until a queue has so many messages that nobody holds.
+pub(crate) async fn wait_for(uri: &str, queue: &str, messages: u32) {
+    let began = Instant::now();
+    while count(uri, queue).await != messages {
+        assert!(began.elapsed() < PATIENCE, "waited in vain for {messages} messages of {queue}");
+    }
 }

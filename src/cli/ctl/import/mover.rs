@@ -82,8 +82,10 @@ async fn attempt(
     // By what was written down, as to look is one time more; at half, as nothing is known of what never arrived. Who insists
     // has one try: there is a goal from the first one on.
     let insists = errand.despite_delivery_limit && goal.is_none();
+    // A copy gives back all that it reads, of which a limit of 0 leaves nothing.
+    let gives_back = errand.of.copy && left.max(reached.goal) > 0;
     if let Some(limit) = queue.delivery_limit.filter(|_| !insists)
-        && reached.deliveries >= limit.div_ceil(2).max(1)
+        && (reached.deliveries >= limit.div_ceil(2).max(1) || (gives_back && limit == 0))
     {
         let (queue, deliveries) = (queue.name.clone(), reached.deliveries);
         return Err(match errand.of.copy {
@@ -179,6 +181,7 @@ impl Mover<'_> {
             if messages.is_empty() {
                 return Err(changed(&self.reached));
             }
+            self.refuse_worn_out(&messages)?;
             for message in messages {
                 digest = digest.followed_by(&message.digest);
                 passed += 1;
@@ -189,20 +192,25 @@ impl Mover<'_> {
 
     /// Moves messages until the goal is reached, or there are no more.
     async fn carry_on(mut self) -> Result<Reached, ImportError> {
-        loop {
+        let mut may_go_on = Ok(());
+        while may_go_on.is_ok() {
             let left = usize::try_from(self.reached.goal.saturating_sub(self.reached.moved)).unwrap_or(usize::MAX);
             let most = left.saturating_add(self.reached.known.len()).min(self.window.size().into());
             let messages = self.read(most).await?;
             if messages.is_empty() {
                 break;
             }
+            // Before it refuses: RabbitMQ drops those that are at their limit when it gets them back.
             self.carry(&messages).await?;
+            self.tell_of_dropped(&messages);
+            may_go_on = self.refuse_worn_out(&messages);
         }
         self.reached.known.forget();
         self.count_anew();
         self.settled()?;
         self.writer.finish().await?;
         self.reader.give_back().await;
+        may_go_on?;
         Ok(self.reached)
     }
 
@@ -277,13 +285,30 @@ impl Mover<'_> {
         let user = self.errand.user();
         let messages: Vec<_> = slice.into_iter().map(|delivery: Delivery| Message::new(delivery, user)).collect();
         self.window.learn(messages.len(), messages.iter().map(Message::bytes).sum());
-        // At half of it, as to see this is one time more.
+        Ok(messages)
+    }
+
+    /// Ends a copy at half of the delivery limit, as to see this is one time more.
+    fn refuse_worn_out(&self, messages: &[Message]) -> Result<(), ImportError> {
         let deliveries = messages.iter().map(|message| message.deliveries).max().unwrap_or(0);
         match self.limit {
             Some(limit) if deliveries >= limit.div_ceil(2) => {
                 Err(ImportError::WornOut { queue: self.reached.queue.clone(), deliveries, limit })
             }
-            _ => Ok(messages),
+            _ => Ok(()),
+        }
+    }
+
+    /// Says how many of these, which were copied, are at their delivery limit.
+    fn tell_of_dropped(&self, messages: &[Message]) {
+        let Some(limit) = self.limit else { return };
+        let dropped = messages.iter().filter(|message| message.deliveries >= limit).count();
+        if dropped > 0 {
+            self.errand.progress.say(&format!(
+                "{dropped} messages of queue '{}' are at their delivery limit, so that RabbitMQ drops or dead-letters them \
+                 now; they were copied, and may be in FerryMQ alone: do not empty the queue there",
+                self.reached.queue
+            ));
         }
     }
 }
