@@ -278,6 +278,22 @@ async fn what_comes_meanwhile_is_left_for_the_next_run() {
 }
 
 #[tokio::test]
+async fn a_copy_that_is_run_again_copies_what_has_come_and_says_what_is_gone() {
+    let (rabbit, home) = (Rabbit::with("more"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "paid", "classic").await;
+    goods::put(&channel, "paid", 0..100).await;
+    let import = Import::new(&rabbit, &home);
+    import.succeeds(&["--copy"]);
+    goods::put(&channel, "paid", 100..150).await;
+    assert_eq!(row(&import.succeeds(&["--copy", "--verify"]), "paid"), ["100", "150", "150", "0", "150", "yes"]);
+    goods::take(&home.uri(), "paid", 0..150).await;
+    let end = import.succeeds(&["--copy"]);
+    assert!(end.contains("FerryMQ has 0 messages and not 150"), "{end}");
+}
+
+#[tokio::test]
 async fn definitions_are_made_and_what_is_not_there_is_said() {
     let (rabbit, home) = (Rabbit::with("defined"), Home::with(&small_shop()));
     let _dev = home.start();

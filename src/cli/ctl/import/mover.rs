@@ -96,12 +96,14 @@ async fn attempt(
     let limit = queue.delivery_limit.filter(|_| errand.of.copy);
     let mut mover = Mover { errand, to, reader, writer, window, reached, limit, is_counted: false };
     mover.catch_up(left).await?;
-    if !errand.of.copy {
-        // A copy ends where it was to end at first, however often it is begun.
+    let now = if errand.of.copy {
+        // RabbitMQ has kept what was copied, and counts it.
+        mover.reached.goal.max(left)
+    } else {
         let known = u64::try_from(mover.reached.known.len()).unwrap_or(u64::MAX);
-        let now = mover.reached.moved + left.saturating_sub(known);
-        mover.reached.goal = *goal.get_or_insert(now);
-    }
+        mover.reached.moved + left.saturating_sub(known)
+    };
+    mover.reached.goal = *goal.get_or_insert(now);
     mover.carry_on().await
 }
 

@@ -80,7 +80,7 @@ pub(super) fn queues(rows: &[Row]) -> String {
 }
 
 fn sentences(row: &Row) -> Vec<String> {
-    let Row { reached, left, verified, .. } = row;
+    let Row { reached, left, now, verified } = row;
     let queue = &reached.queue;
     let mut told = Vec::new();
     let mut without = |count: u64, what: &str| {
@@ -104,6 +104,14 @@ fn sentences(row: &Row) -> Vec<String> {
         let missing = reached.goal - reached.moved;
         told.push(format!(
             "{queue}: {missing} messages went away in RabbitMQ before they were read: expired, or consumed there"
+        ));
+    }
+    let expected = reached.there_before + reached.moved;
+    if reached.of.copy && now.messages < expected {
+        told.push(format!(
+            "{queue}: FerryMQ has {} messages and not {expected}: they were consumed, or the queue was emptied; only another \
+             --state copies them again",
+            now.messages
         ));
     }
     if let Some(wrong) = verified.as_ref().filter(|wrong| !wrong.is_empty()) {
