@@ -294,6 +294,26 @@ async fn a_copy_that_is_run_again_copies_what_has_come_and_says_what_is_gone() {
 }
 
 #[tokio::test]
+async fn a_move_does_not_end_well_while_a_consumer_of_rabbitmq_may_hold_messages() {
+    let (rabbit, home) = (Rabbit::with("held"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "paid", "classic").await;
+    goods::put(&channel, "paid", 0..10).await;
+    channel.basic_qos(3, Default::default()).await.unwrap();
+    let _hangs =
+        channel.basic_consume("paid".into(), "".into(), Default::default(), FieldTable::default()).await.unwrap();
+    goods::wait_for(&rabbit.uri(), "paid", 7).await;
+    let import = Import::new(&rabbit, &home);
+    let output = import.end(&[]);
+    let end = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(1) && end.contains("it has 1 consumers in RabbitMQ"), "{end}");
+    connection.close(200, "done".into()).await.unwrap();
+    goods::wait_for(&rabbit.uri(), "paid", 3).await;
+    assert_eq!(row(&import.succeeds(&["--verify"]), "paid"), ["7", "10", "0", "0", "10", "yes"]);
+}
+
+#[tokio::test]
 async fn definitions_are_made_and_what_is_not_there_is_said() {
     let (rabbit, home) = (Rabbit::with("defined"), Home::with(&small_shop()));
     let _dev = home.start();

@@ -141,26 +141,31 @@ async fn messages(errand: &Errand, links: &mut Links, plan: &Plan) -> Result<Vec
         let reached = mover::run(errand, links, queue).await?;
         let (from, to) = links.both()?;
         let left = still_there(from, &reached).await?;
-        let now = all_there(to, &reached.queue, reached.there_before + reached.moved, false).await?;
+        let now = all_there(to, &reached.queue, reached.there_before + reached.moved).await?;
         let verified = if errand.verify { Some(verify(errand, to, &reached, now).await?) } else { None };
         rows.push(Row { reached, left, now, verified });
     }
     Ok(rows)
 }
 
-/// What RabbitMQ still has of a queue.
-async fn still_there(from: &Link, reached: &Reached) -> Result<u64, ImportError> {
-    let expected = if reached.of.copy { reached.moved } else { 0 };
-    Ok(all_there(from, &reached.queue, expected, true).await?.messages)
+/// What RabbitMQ still has of a queue, once it has taken back what a copy held, or has let go of the consumers of a move.
+async fn still_there(from: &Link, reached: &Reached) -> Result<Count, ImportError> {
+    let (copy, moved) = (reached.of.copy, reached.moved);
+    count_when(from, &reached.queue, move |now| if copy { now.messages >= moved } else { now.consumers == 0 }).await
 }
 
-/// What a queue has, once that is as many as expected: what was held comes back a moment after it is given back, and a
-/// broker that leads a queue may be a moment ahead of the one that is asked. Where programs consume from it, what there is.
-async fn all_there(link: &Link, queue: &str, expected: u64, whoever_consumes: bool) -> Result<Count, ImportError> {
+/// What FerryMQ has of a queue, once that is as many as expected. Where programs consume from it, what there is.
+async fn all_there(to: &Link, queue: &str, expected: u64) -> Result<Count, ImportError> {
+    count_when(to, queue, move |now| now.messages >= expected || now.consumers > 0).await
+}
+
+/// What a queue has, once that is as expected or [`COMING_BACK`] is over: what was held comes back a moment after it is
+/// given back, and a broker that leads a queue may be a moment ahead of the one that is asked.
+async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> bool) -> Result<Count, ImportError> {
     let (channel, began) = (link.channel().await?, Instant::now());
     loop {
         let now = link.count(&channel, queue).await?;
-        if now.messages >= expected || (now.consumers > 0 && !whoever_consumes) || began.elapsed() >= COMING_BACK {
+        if is_expected(now) || began.elapsed() >= COMING_BACK {
             return Ok(now);
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -181,7 +186,7 @@ async fn verify(errand: &Errand, to: &Link, reached: &Reached, now: Count) -> Re
     }
     let found = walk(to, reached, errand.user(), Window::new(errand.window, 0), 0).await?;
     // They are back before anybody looks.
-    all_there(to, &reached.queue, expected, false).await?;
+    all_there(to, &reached.queue, expected).await?;
     if found.holds(reached) {
         return Ok(String::new());
     }

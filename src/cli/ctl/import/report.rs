@@ -11,8 +11,8 @@ use crate::table::Table;
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) reached: Reached,
-    /// Messages that RabbitMQ still has.
-    pub(super) left: u64,
+    /// What RabbitMQ still has. Messages that its consumers hold are not counted.
+    pub(super) left: Count,
     /// What FerryMQ has.
     pub(super) now: Count,
     /// What is wrong with that, where it was looked at; an empty text where nothing is.
@@ -61,7 +61,7 @@ pub(super) fn queues(rows: &[Row]) -> String {
             reached.queue.clone(),
             reached.found.to_string(),
             reached.moved.to_string(),
-            left.to_string(),
+            left.messages.to_string(),
             reached.there_before.to_string(),
             now.messages.to_string(),
             reached.bytes.to_string(),
@@ -97,8 +97,16 @@ fn sentences(row: &Row) -> Vec<String> {
             reached.doubled
         ));
     }
-    if *left > 0 && !reached.of.copy {
-        told.push(format!("{queue}: {left} messages came while it was moved; the same command moves them too"));
+    if left.messages > 0 && !reached.of.copy {
+        let came = left.messages;
+        told.push(format!("{queue}: {came} messages came while it was moved; the same command moves them too"));
+    }
+    if left.consumers > 0 && !reached.of.copy {
+        told.push(format!(
+            "{queue}: it has {} consumers in RabbitMQ, who may hold messages that are neither FOUND nor LEFT; stop them, and \
+             run the same command again",
+            left.consumers
+        ));
     }
     if reached.moved < reached.goal {
         let missing = reached.goal - reached.moved;
@@ -122,7 +130,7 @@ fn sentences(row: &Row) -> Vec<String> {
 
 /// Whether all is as it should be. After a copy RabbitMQ has everything still; after a move nothing is to wait for another run.
 pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
-    let is_all_moved = !plan.misses_queues && rows.iter().all(|row| row.left == 0);
+    let is_all_moved = !plan.misses_queues && rows.iter().all(|row| row.left.messages == 0 && row.left.consumers == 0);
     (copy || is_all_moved) && rows.iter().all(|row| row.verified.as_ref().is_none_or(String::is_empty))
 }
 
@@ -136,7 +144,7 @@ mod tests {
         let mut reached = Reached::begun(&of, "orders", 20, 3);
         (reached.moved, reached.bytes) = (20, 1000);
         let now = Count { messages: 23, consumers: 0 };
-        Row { reached, left: 0, now, verified: verified.map(str::to_owned) }
+        Row { reached, left: Count { messages: 0, consumers: 0 }, now, verified: verified.map(str::to_owned) }
     }
 
     #[test]
@@ -152,7 +160,7 @@ mod tests {
     #[test]
     fn what_is_to_be_known_of_a_queue_is_said_under_the_table() {
         let mut row = row(Some("it has 22 messages"));
-        (row.left, row.reached.doubled, row.reached.without.expiration) = (2, 5, 7);
+        (row.left.messages, row.reached.doubled, row.reached.without.expiration) = (2, 5, 7);
         let text = queues(std::slice::from_ref(&row));
         for part in ["7 messages are without their expiration", "up to 5", "2 messages came", "NOT verified: it has 22"]
         {
@@ -164,7 +172,7 @@ mod tests {
     #[test]
     fn a_move_that_leaves_messages_or_misses_a_queue_is_not_well() {
         let (whole, missing) = (Plan::default(), Plan { misses_queues: true, ..Plan::default() });
-        let (moved, left) = ([row(None)], [Row { left: 2, ..row(Some("")) }]);
+        let (moved, left) = ([row(None)], [Row { left: Count { messages: 2, consumers: 0 }, ..row(Some("")) }]);
         assert!(is_well(&whole, &moved, false));
         assert!(!is_well(&whole, &left, false));
         assert!(!is_well(&missing, &moved, false));
