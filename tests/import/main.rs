@@ -58,7 +58,8 @@ async fn twenty_thousand_messages_are_moved_though_it_is_killed_again_and_again(
     full(&rabbit, 1).await;
     let import = Import::new(&rabbit, &home);
     let mut stages = Vec::new();
-    for (round, moved) in (1000..20_000).step_by(1500).enumerate() {
+    // Never in the first window of a queue, of which it cannot be known that nothing comes twice.
+    for (round, moved) in (1100..20_000).step_by(1500).enumerate() {
         let mut running = import.start(&["--window", "50"]);
         // What FerryMQ has then is known in one half of them, and has to be looked for in the other.
         let wait = if round % 2 == 0 { Import::wait_for } else { Import::wait_for_publishing };
@@ -172,21 +173,43 @@ async fn a_move_that_fails_again_and_again_stops_before_rabbitmq_drops_what_it_g
     goods::take(&home.uri(), "paid", 1..2).await;
 }
 
-#[tokio::test]
-async fn what_a_program_publishes_to_ferrymq_after_a_stop_is_not_taken_for_moved() {
-    let (rabbit, home) = (Rabbit::with("alike"), Home::with(&small_shop()));
-    let _dev = home.start();
+/// A move of these messages of `paid`, which was stopped as it began to publish them. The first number has to be odd.
+async fn stopped_as_it_publishes(rabbit: &Rabbit, home: &Home, numbers: std::ops::Range<u64>) -> Import {
     let (_from, from) = rabbit.channel().await;
     goods::declare(&from, "paid", "classic").await;
-    goods::put(&from, "paid", 1..2).await;
+    goods::put(&from, "paid", numbers).await;
     // Of another type, so that the run fails as it begins to publish.
     let (_to, to) = rabbit::channel(&home.uri()).await;
     let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
     to.exchange_declare(CARRIER.into(), lapin::ExchangeKind::Direct, durable, FieldTable::default()).await.unwrap();
-    let import = Import::new(&rabbit, &home);
+    let import = Import::new(rabbit, home);
     import.fails(&[]);
     assert_eq!(import.reached().stage, "publishing");
     to.exchange_delete(CARRIER.into(), Default::default()).await.unwrap();
+    import
+}
+
+#[tokio::test]
+async fn what_a_program_may_have_taken_of_the_first_window_is_counted() {
+    // As FerryMQ is where all three were stored and taken; and where two were stored, and the first was taken.
+    for (virtual_host, there, doubled) in [("taken", 0..0, 3), ("partly", 2..3, 2)] {
+        let (rabbit, home) = (Rabbit::with(virtual_host), Home::with(&small_shop()));
+        let _dev = home.start();
+        let import = stopped_as_it_publishes(&rabbit, &home, 1..4).await;
+        goods::wait_for(&rabbit.uri(), "paid", 3).await;
+        let (_to, to) = rabbit::channel(&home.uri()).await;
+        goods::put(&to, "paid", there).await;
+        let end = import.succeeds(&[]);
+        assert!(end.contains(&format!("up to {doubled} messages may be there twice")), "{end}");
+    }
+}
+
+#[tokio::test]
+async fn what_a_program_publishes_to_ferrymq_after_a_stop_is_not_taken_for_moved() {
+    let (rabbit, home) = (Rabbit::with("alike"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let import = stopped_as_it_publishes(&rabbit, &home, 1..2).await;
+    let (_to, to) = rabbit::channel(&home.uri()).await;
     // Another message, which is the same in every byte.
     goods::put(&to, "paid", 1..2).await;
     let end = import.succeeds(&[]);

@@ -151,7 +151,10 @@ impl Mover<'_> {
         let Reached { queue, there_before, moved, .. } = &self.reached;
         let now = self.to.settled_count(&self.to.channel().await?, queue).await?;
         let confirmed = there_before + moved;
+        // A program takes what is in front first. Where nothing was in front of these, it may have taken those that are missing.
+        let taken = if confirmed == 0 { count.saturating_sub(now.messages) } else { 0 };
         if now.consumers == 0 && now.messages == confirmed {
+            self.reached.doubled += taken;
             return Ok(Vec::new());
         }
         if now.consumers == 0 && now.messages > confirmed {
@@ -160,7 +163,7 @@ impl Mover<'_> {
             if found.holds(&self.reached) {
                 // Where messages of others came in between, as many of these may be behind what was read.
                 let not_found = count.saturating_sub(u64::try_from(found.behind.len()).unwrap_or(u64::MAX));
-                self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages));
+                self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages) + taken);
                 return Ok(found.behind);
             }
         }
