@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use ferrymq_broker::{Node, ReplicaState, Statistics};
 use ferrymq_replication::simulation::Process;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     Failure,
@@ -13,6 +13,8 @@ use crate::{
 
 /// So many segments' worth may be of no use in a journal: twice as much as a broker leaves there.
 const USELESS_SEGMENTS: u64 = 12;
+/// How long a broker may take to look at its disk, or to apply what others have applied.
+const LOOKED_WITHIN: Duration = Duration::from_secs(5);
 
 impl World {
     pub(crate) fn up_at(&self, ordinal: u32) -> Option<(Process, Node)> {
@@ -58,25 +60,42 @@ impl World {
     /// Whether every mirror has what its state speaks of, read from its disk. Where that shows damage, its broker is about to
     /// give up, and to be filled anew.
     ///
+    /// A state that is sent to a mirror comes without the messages that were settled since it was made. So a message counts as
+    /// missing where it still is once its broker has applied all that the others had.
+    ///
     /// # Errors
     ///
     /// One lacks something, and nothing is damaged.
     pub(crate) async fn has_all(&self) -> Result<bool, Failure> {
         for ordinal in self.ordinals_up() {
-            let Some((process, node)) = self.up_at(ordinal) else { return Ok(false) };
-            let failure = node.failure();
-            let looked = timeout(Duration::from_secs(5), process.spawn(async move { node.lacks() })).await;
-            let has_failed = failure.borrow().is_some();
-            match looked {
-                Ok(Ok(lacks)) if !has_failed => {
-                    if let Some(what) = lacks {
-                        return Err(self.failure(format_args!("broker {ordinal} does not have {what}")));
-                    }
-                }
-                _ => return Ok(false),
+            let Some(lacks) = self.lacks(ordinal).await else { return Ok(false) };
+            let Some(what) = lacks else { continue };
+            let has_caught_up = timeout(LOOKED_WITHIN, self.until_caught_up(ordinal)).await.is_ok();
+            if has_caught_up && self.lacks(ordinal).await.flatten().is_some_and(|still| still == what) {
+                return Err(self.failure(format_args!("broker {ordinal} does not have {what}")));
             }
+            return Ok(false);
         }
         Ok(true)
+    }
+
+    /// The first message that a broker lacks, if any; `None` where it does not say, or has failed.
+    async fn lacks(&self, ordinal: u32) -> Option<Option<String>> {
+        let (process, node) = self.up_at(ordinal)?;
+        let failure = node.failure();
+        let looked = timeout(LOOKED_WITHIN, process.spawn(async move { node.lacks() })).await;
+        let has_failed = failure.borrow().is_some();
+        looked.ok()?.ok().filter(|_| !has_failed)
+    }
+
+    /// Waits until the replicas of a broker have applied what any other has by now, or it is down.
+    async fn until_caught_up(&self, ordinal: u32) {
+        let others: Vec<ReplicaState> = self.up().iter().flat_map(|(_, node)| node.replica_states()).collect();
+        let is_behind =
+            |own: &ReplicaState| others.iter().any(|other| other.shard == own.shard && other.applied > own.applied);
+        while self.up_at(ordinal).is_some_and(|(_, node)| node.replica_states().iter().any(is_behind)) {
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     /// What a broker's journal takes and nothing in the queues calls for; nothing where all journals are small enough.
