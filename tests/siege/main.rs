@@ -25,7 +25,10 @@ use std::{
 
 use broker::{Broker, MEMORY, PATIENCE};
 use crowd::Crowd;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::TcpStream,
+    time::{timeout, timeout_at},
+};
 
 /// Of a hundred messages, one may take longer than this from its publisher to its consumer.
 const SLOWEST: Duration = Duration::from_millis(50);
@@ -58,14 +61,17 @@ async fn clients_of_another_address_go_on_while_a_broker_is_besieged() {
 async fn strangers_get_none_of_the_descriptors_that_are_kept_for_the_disk_and_keep_no_client_out() {
     // Half of them are for clients.
     const DESCRIPTORS: usize = 512;
+    // Less than the ten seconds after which strangers are let go anyway.
+    const STRANGERS_STAY: Duration = Duration::from_secs(9);
     let mut broker = Broker::start_with_at_most(DESCRIPTORS).await;
+    let until = Instant::now() + STRANGERS_STAY;
     let mut strangers = Vec::new();
     for _ in 0..DESCRIPTORS * 3 / 2 {
         strangers.push(TcpStream::connect(broker.address).await.unwrap());
     }
     // Connections are accepted in order: these come behind all strangers.
     let others = others::go_on(broker.address, Instant::now() + Duration::from_secs(1));
-    timeout(PATIENCE, others).await.expect("the others get in");
+    timeout_at(until.into(), others).await.expect("the others get in while the strangers are there");
     broker.check_runs();
     let open = broker.descriptors();
     assert!(open < DESCRIPTORS * 5 / 8, "{open} descriptors of {DESCRIPTORS} are open");
