@@ -3,20 +3,17 @@
 
 use std::fmt::Debug;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use ferrymq_api::{MessageQueue, Topic};
 use ferrymq_testkit::Kstatus;
 use k8s_openapi::NamespaceResourceScope;
-use kube::{Resource, ResourceExt as _};
+use kube::Resource;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use crate::command::{fed, kubectl};
 use crate::world::{READY, THREE_BROKERS, TOPIC, World, until};
-
-/// The operator looks at what is at rest every ten seconds.
-const REST: Duration = Duration::from_secs(15);
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]
@@ -32,14 +29,14 @@ async fn what_lies_in_git_is_applied_again_and_again_and_changes_nothing() {
     assert_eq!(judged::<MessageQueue>(&world, "orders").await, Kstatus::InProgress, "nobody has seen it yet");
     becomes::<MessageQueue>(&world, "orders", Kstatus::Current).await;
     becomes::<Topic>(&world, "jobs", Kstatus::Current).await;
-    let there = at_rest(&world).await;
+    let there = json!(declared(&world).await);
     for _ in 0..2 {
         let said = in_namespace(&world, &["apply", "-f", "-"], &files).expect("it is admitted again");
         assert_eq!(said.matches(" unchanged").count(), 2, "{said}");
     }
     let raised = r#"{"spec":{"replicas":5}}"#;
     world.kubectl(&["patch", "mq/orders", "--type=merge", "-p", raised, "--dry-run=server"]);
-    assert_eq!(versions(&world).await, there, "neither did anything");
+    assert_eq!(json!(declared(&world).await), there, "neither did anything");
     in_namespace(&world, &["diff", "-f", "-"], &files).expect("kubectl diff finds nothing");
 
     // By fields of one's own, as newer tools apply.
@@ -109,27 +106,23 @@ where
     .await;
 }
 
-/// Generation and version of the cluster and of the topic.
-pub(crate) async fn versions(world: &World) -> [(Option<i64>, Option<String>); 2] {
-    let queue = world.cluster().await;
-    let topic = world.api::<Topic>().get("jobs").await.expect("it is there");
-    [(queue.metadata.generation, queue.resource_version()), (topic.metadata.generation, topic.resource_version())]
-}
-
-/// Waits until nobody has written anything for longer than the operator lets a status wait; what there is then.
-pub(crate) async fn at_rest(world: &World) -> [(Option<i64>, Option<String>); 2] {
-    world.healthy().await;
-    let mut steady = (versions(world).await, Instant::now());
-    until("nothing to be written any more", READY, async || {
-        let now = versions(world).await;
-        if now != steady.0 {
-            steady = (now, Instant::now());
-        }
-        (steady.1.elapsed() > REST).then(|| steady.0.clone())
-    })
-    .await
+/// The cluster and the topic, without what a write of their statuses changes: beside another story, which loads the same disk
+/// and cores, a status has news at any time. That an operator at rest writes none is for `alone/at_rest.rs` to show.
+async fn declared(world: &World) -> (MessageQueue, Topic) {
+    let mut cluster = world.cluster().await;
+    let mut topic = world.api::<Topic>().get("jobs").await.expect("it is there");
+    (cluster.status, topic.status) = (None, None);
+    for metadata in [&mut cluster.metadata, &mut topic.metadata] {
+        metadata.resource_version = None;
+        metadata
+            .managed_fields
+            .get_or_insert_default()
+            .retain(|fields| fields.subresource.as_deref() != Some("status"));
+    }
+    (cluster, topic)
 }
 
 async fn generations(world: &World) -> [Option<i64>; 2] {
-    versions(world).await.map(|(generation, _)| generation)
+    let (cluster, topic) = declared(world).await;
+    [cluster.metadata.generation, topic.metadata.generation]
 }

@@ -2,15 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use ferrymq_api::MessageQueue;
+use ferrymq_api::{MessageQueue, Topic};
 use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
 
 use crate::command::{fed, kubectl, try_kubectl};
 use crate::faults;
-use crate::gitops::{at_rest, versions};
 use crate::install::{self, NAMESPACE};
 use crate::metrics::samples;
 use crate::world::{READY, TOPIC, World, until};
+
+/// The operator looks at what is at rest every ten seconds.
+const REST: Duration = Duration::from_secs(15);
 
 /// How long requests are counted: the operator looks at a cluster three times meanwhile.
 const COUNTED: Duration = Duration::from_secs(30);
@@ -68,6 +71,27 @@ async fn an_operator_at_rest_asks_for_less_than_one_thing_a_second() {
     }
     assert_eq!(versions(&world).await[1], topic, "at rest the topic is not written");
     assert_only_disks_differ(cluster, world.cluster().await);
+}
+
+/// Generation and version of the cluster and of the topic.
+async fn versions(world: &World) -> [(Option<i64>, Option<String>); 2] {
+    let queue = world.cluster().await;
+    let topic = world.api::<Topic>().get("jobs").await.expect("it is there");
+    [(queue.metadata.generation, queue.resource_version()), (topic.metadata.generation, topic.resource_version())]
+}
+
+/// Waits until nobody has written anything for longer than the operator lets a status wait; what there is then.
+async fn at_rest(world: &World) -> [(Option<i64>, Option<String>); 2] {
+    world.healthy().await;
+    let mut steady = (versions(world).await, Instant::now());
+    until("nothing to be written any more", READY, async || {
+        let now = versions(world).await;
+        if now != steady.0 {
+            steady = (now, Instant::now());
+        }
+        (steady.1.elapsed() > REST).then(|| steady.0.clone())
+    })
+    .await
 }
 
 /// Volumes are folders of this machine's disk, which others write to as well, and the status tells how full that is. Nothing
