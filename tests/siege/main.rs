@@ -6,6 +6,7 @@
 //! | `client.rs` | a client that comes from another address, and says and reads what it is told to |
 //! | `crowd.rs` | those who besiege the broker |
 //! | `others.rs` | those who go on, and how long that takes them |
+//! | `stalls.rs` | when the machine itself stands still, which is not the broker's doing |
 //! | `main.rs` | the tests |
 //!
 //! The siege takes thirty seconds, or as many as `FERRYMQ_SIEGE_SECONDS` says. The binary is the one that was built with the test, or the
@@ -17,6 +18,7 @@ mod broker;
 mod client;
 mod crowd;
 mod others;
+mod stalls;
 
 use std::{
     env,
@@ -25,6 +27,8 @@ use std::{
 
 use broker::{Broker, MEMORY, PATIENCE};
 use crowd::Crowd;
+use others::Trip;
+use stalls::Stalls;
 use tokio::{
     net::TcpStream,
     time::{timeout, timeout_at},
@@ -36,17 +40,25 @@ const SLOWEST: Duration = Duration::from_millis(50);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_another_address_go_on_while_a_broker_is_besieged() {
     let seconds = env::var("FERRYMQ_SIEGE_SECONDS").map_or(30, |seconds| seconds.parse().unwrap());
+    // What was written before the test is not to reach the disk during it.
+    rustix::fs::syncfs(tempfile::tempfile().unwrap()).unwrap();
     let mut broker = Broker::start().await;
     let crowd = timeout(PATIENCE, Crowd::gather(&broker)).await.expect("all of the crowd get in");
-    let lasts = Duration::from_secs(seconds);
-    let Ok(mut took) = timeout(lasts + PATIENCE, others::go_on(broker.address, Instant::now() + lasts)).await else {
+    let until = Instant::now() + Duration::from_secs(seconds);
+    let stalls = Stalls::watch(until, SLOWEST);
+    let Ok(all) = timeout_at((until + PATIENCE).into(), others::go_on(broker.address, until)).await else {
         panic!("the others are held up; the broker took {} MiB of memory", broker.most_memory() >> 20);
     };
-    took.sort_unstable();
-    let (slow, memory, idle) = (took[took.len() * 99 / 100], broker.most_memory(), crowd.idle());
+    let stalls = stalls.join().unwrap();
+    let judged: Vec<Trip> = all.iter().copied().filter(|trip| !stalls.held_up(trip.due)).collect();
+    assert!(judged.len() > all.len() / 2, "the machine stood still for {:?}: nothing can be told", stalls.total());
+    let (slow, memory, idle) = (p99(&judged), broker.most_memory(), crowd.idle());
     println!(
-        "measured: besieged for {seconds} s: {:.1} ms a message at p99, {} MiB of {} MiB of memory, {} idle connections",
+        "measured: besieged for {seconds} s: {:.1} ms a message at p99 ({:.1} ms with the {} ms in which the machine stood \
+         still), {} MiB of {} MiB of memory, {} idle connections",
         slow.as_secs_f64() * 1000.0,
+        p99(&all).as_secs_f64() * 1000.0,
+        stalls.total().as_millis(),
         memory >> 20,
         MEMORY >> 20,
         idle.len(),
@@ -75,4 +87,11 @@ async fn strangers_get_none_of_the_descriptors_that_are_kept_for_the_disk_and_ke
     broker.check_runs();
     let open = broker.descriptors();
     assert!(open < DESCRIPTORS * 5 / 8, "{open} descriptors of {DESCRIPTORS} are open");
+}
+
+/// One message of a hundred took this long, or longer.
+fn p99(trips: &[Trip]) -> Duration {
+    let mut took: Vec<Duration> = trips.iter().map(|trip| trip.took).collect();
+    took.sort_unstable();
+    took[took.len() * 99 / 100]
 }

@@ -19,15 +19,23 @@ const CLIENTS: usize = 5;
 const PACE: Duration = Duration::from_millis(20);
 const BYTES: usize = 1000;
 
-/// Publishes and consumes until then. Gives how long each message took from when it was due until it was confirmed and had
-/// come.
-pub(crate) async fn go_on(broker: SocketAddr, until: Instant) -> Vec<Duration> {
+/// The way of one message.
+#[derive(Clone, Copy)]
+pub(crate) struct Trip {
+    /// When it was to be published.
+    pub(crate) due: Instant,
+    /// From then until it was confirmed and had come.
+    pub(crate) took: Duration,
+}
+
+/// Publishes and consumes until then.
+pub(crate) async fn go_on(broker: SocketAddr, until: Instant) -> Vec<Trip> {
     let clients =
         (0..CLIENTS).map(|number| tokio::spawn(publish_and_consume(broker, format!("others-{number}"), until)));
     join_all(clients).await.into_iter().flat_map(Result::unwrap).collect()
 }
 
-async fn publish_and_consume(broker: SocketAddr, queue: String, until: Instant) -> Vec<Duration> {
+async fn publish_and_consume(broker: SocketAddr, queue: String, until: Instant) -> Vec<Trip> {
     let uri = format!("amqp://guest:guest@{broker}/%2f");
     let connection = Connection::connect(&uri, ConnectionProperties::default()).await.unwrap();
     let channel = connection.create_channel().await.unwrap();
@@ -37,14 +45,14 @@ async fn publish_and_consume(broker: SocketAddr, queue: String, until: Instant) 
     let options = BasicConsumeOptions { no_ack: true, ..Default::default() };
     let consume = channel.basic_consume(queue.as_str().into(), "".into(), options, FieldTable::default());
     let mut consumer = consume.await.unwrap();
-    let (mut pace, mut took) = (interval(PACE), Vec::new());
+    let (mut pace, mut trips) = (interval(PACE), Vec::new());
     while Instant::now() < until {
         let due = pace.tick().await;
         let (options, properties) = (BasicPublishOptions::default(), BasicProperties::default());
         let publish = channel.basic_publish("".into(), queue.as_str().into(), options, &[7; BYTES], properties);
         assert_eq!(publish.await.unwrap().await.unwrap(), Confirmation::Ack(None));
         assert_eq!(consumer.next().await.unwrap().unwrap().data.len(), BYTES);
-        took.push(due.elapsed());
+        trips.push(Trip { due: due.into_std(), took: due.elapsed() });
     }
-    took
+    trips
 }
