@@ -80,7 +80,7 @@ impl Context {
         settings: Settings,
         Stores { clusters, topics, users, backups }: Stores,
     ) -> (Self, mpsc::Receiver<ObjectRef<Topic>>) {
-        let (links, looked_at) = Links::new(client.clone(), topics.clone());
+        let (links, looked_at) = Links::new(client.clone(), clusters.clone(), topics.clone());
         let reporter = Reporter {
             controller: "ferrymq.io/operator".to_owned(),
             instance: settings.lease.as_ref().map(|lease| lease.holder.clone()),

@@ -17,6 +17,7 @@
 //! | `settings.rs`, `context.rs` | what the process is started with; what every reconcile has at hand |
 //! | `watched.rs` | resources as their watches have them, also those that cannot be read |
 //! | `cluster_state.rs` | the cluster that they belong to |
+//! | `own_brokers.rs` | which brokers are that cluster's own |
 //! | `siblings.rs` | who has a name that several want |
 //! | `times.rs` | times that others wrote down, by clocks of their own |
 //! | `links.rs` | what brokers have of topics, as they tell it |
@@ -64,6 +65,7 @@ mod message_queue;
 mod metrics;
 mod names;
 mod objects;
+mod own_brokers;
 mod plain;
 mod probes;
 mod quantity;

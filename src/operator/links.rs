@@ -16,7 +16,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{CallError, Client as AdminClient, ClientError, TopicName, TopicView};
-use ferrymq_api::{CheckedTopic, Topic};
+use ferrymq_api::{CheckedTopic, MessageQueue, Topic};
 use ferrymq_tls::{CA_FILE, Trust};
 use futures::{SinkExt, channel::mpsc};
 use k8s_openapi::api::{
@@ -33,10 +33,10 @@ use crate::{
     error::{ReconcileError, chain},
     message_queue::dereference::is_ready,
     names::{self, ADMIN_PORT},
-    objects::controller,
+    own_brokers::{self, recorded_id},
     topic,
     topic_lists::fits,
-    watched::Resources,
+    watched::{Resources, Watched},
 };
 
 /// How long a reconcile waits for a cluster that was not heard from yet.
@@ -88,6 +88,7 @@ pub(crate) type ClusterKey = (String, String);
 /// The clusters that have topics.
 pub(crate) struct Links {
     client: Client,
+    clusters: Resources<MessageQueue>,
     /// All topics, as the watch knows them.
     topics: Resources<Topic>,
     followed: Mutex<HashMap<ClusterKey, Arc<Followed>>>,
@@ -168,9 +169,13 @@ impl Link {
 
 impl Links {
     /// Also gives the topics that are to be looked at, as they come.
-    pub(crate) fn new(client: Client, topics: Resources<Topic>) -> (Self, mpsc::Receiver<ObjectRef<Topic>>) {
+    pub(crate) fn new(
+        client: Client,
+        clusters: Resources<MessageQueue>,
+        topics: Resources<Topic>,
+    ) -> (Self, mpsc::Receiver<ObjectRef<Topic>>) {
         let (look, looked_at) = mpsc::channel(WAITING);
-        (Self { client, topics, followed: Mutex::default(), look }, looked_at)
+        (Self { client, clusters, topics, followed: Mutex::default(), look }, looked_at)
     }
 
     /// A broker of a topic's cluster, and what it has of the topic; else why none answers.
@@ -279,7 +284,10 @@ impl Links {
             Some(answered) if !is_unready => answered,
             _ => {
                 let ask = |client: AdminClient| async move { client.topics_after(String::new(), None).await };
-                find(&self.client, key, ask).await.map_err(|error| chain(&error))?
+                let Some(Watched::Readable(cluster)) = self.clusters.get(&key.0, &key.1) else {
+                    return Err(format!("there is no MessageQueue {} that can be read", key.1));
+                };
+                find(&self.client, key, recorded_id(&cluster), ask).await.map_err(|error| chain(&error))?
             }
         };
         let (version, began) = (list.version.clone(), Instant::now());
@@ -336,13 +344,14 @@ impl Links {
     }
 }
 
-/// A broker of a cluster that answers, and its answer.
+/// A broker that answers and is of the cluster with this id, and its answer. A cluster without an id has none.
 pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
     kubernetes: &Client,
     key: &ClusterKey,
+    id: Option<&str>,
     ask: impl Fn(AdminClient) -> F,
 ) -> Result<(AdminClient, T), LinkError> {
-    let (_, client, answer) = find_with_pod(kubernetes, key, ask).await?;
+    let (_, client, answer) = find_with_pod(kubernetes, key, id, ask).await?;
     Ok((client, answer))
 }
 
@@ -350,9 +359,11 @@ pub(crate) async fn find<T, F: Future<Output = Result<T, CallError>>>(
 pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
     kubernetes: &Client,
     (namespace, cluster): &ClusterKey,
+    id: Option<&str>,
     ask: impl Fn(AdminClient) -> F,
 ) -> Result<(Box<Pod>, AdminClient, T), LinkError> {
-    // Who makes pods can give them any labels; whom the StatefulSet made, Kubernetes says.
+    let no_pods = || Silence::NoPods { cluster: cluster.clone() };
+    let id = id.ok_or_else(no_pods)?;
     let set = Api::<StatefulSet>::namespaced(kubernetes.clone(), namespace)
         .get_metadata_opt(&names::stateful_set(cluster))
         .await
@@ -361,8 +372,7 @@ pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
         let secret = Api::<Secret>::namespaced(kubernetes.clone(), namespace).get_opt(&name).await;
         secret.map_err(|source| ReconcileError::Read { what: format!("Secret {name}"), source })
     };
-    let no_pods = || Silence::NoPods { cluster: cluster.clone() };
-    let set = set.and_then(|set| set.uid()).ok_or_else(no_pods)?;
+    let set = set.and_then(|set| set.uid());
     let token = secret(names::token_secret(cluster)).await?;
     let token = token.and_then(|secret| secret_text(&secret, names::TOKEN_FILE)).ok_or_else(no_pods)?;
     let authority = secret(names::internal_authority(cluster)).await?;
@@ -374,14 +384,19 @@ pub(crate) async fn find_with_pod<T, F: Future<Output = Result<T, CallError>>>(
     // One that is cut off from the others refuses, or answers with what it knew, and can change nothing.
     pods.items.sort_by_key(|pod| !is_ready(pod));
     let mut reason = None;
-    let is_ours = |pod: &&Pod| controller(*pod).is_some_and(|owner| owner.uid == set);
+    let is_ours = |pod: &&Pod| own_brokers::ordinal(pod, cluster, set.as_deref()).is_some();
     for pod in pods.items.iter().filter(is_ours).filter(|pod| pod.metadata.deletion_timestamp.is_none()) {
         let Some(url) = admin_url(pod) else { continue };
         let client = admin_client(&url, &token, &trust).map_err(ReconcileError::from)?;
-        match ask(client.clone()).await {
-            Ok(answer) => return Ok((Box::new(pod.clone()), client, answer)),
-            Err(error) => reason = Some(format!("{}: {}", pod.name_any(), chain(&error))),
-        }
+        let why = match client.node().await.map(|node| node.cluster_id) {
+            Ok(of) if of.as_deref() == Some(id) => match ask(client.clone()).await {
+                Ok(answer) => return Ok((Box::new(pod.clone()), client, answer)),
+                Err(error) => chain(&error),
+            },
+            Ok(_) => format!("it does not belong to cluster {id}"),
+            Err(error) => chain(&error),
+        };
+        reason = Some(format!("{}: {why}", pod.name_any()));
     }
     Err(reason.map_or_else(no_pods, |reason| Silence::NoAnswer { cluster: cluster.clone(), reason }).into())
 }
@@ -440,15 +455,10 @@ pub(crate) enum Silence {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        sync::atomic::{AtomicUsize, Ordering},
-        time::SystemTime,
-    };
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use bytes::Bytes;
     use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, routes};
-    use ferrymq_tls::Authority;
-    use k8s_openapi::ByteString;
     use kube::client::Body;
     use serde_json::json;
 
@@ -471,47 +481,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_broker_that_is_not_ready_is_asked_after_those_that_are_and_a_pod_of_others_never() {
-        let authority = Authority::make("orders", SystemTime::now(), Duration::from_secs(86_400)).unwrap();
-        let data = BTreeMap::from([
-            (names::TOKEN_FILE, ByteString(b"token".to_vec())),
-            (CA_FILE, ByteString(authority.pem().certificate.clone().into_bytes())),
-        ]);
-        let pod = |ip: &str, ready: &str| {
-            let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "orders", "uid": "set",
-                "controller": true});
-            json!({"metadata": {"ownerReferences": [set]},
-                "status": {"podIP": ip, "conditions": [{"type": "Ready", "status": ready}]}})
-        };
-        // These have the labels, and nothing else.
-        let (mut of_nobody, mut of_others) = (pod("10.0.0.8", "True"), pod("10.0.0.9", "True"));
-        of_nobody["metadata"] = json!({});
-        of_others["metadata"]["ownerReferences"][0]["uid"] = json!("another");
-        let pods = [of_nobody, of_others, pod("10.0.0.1", "False"), pod("10.0.0.2", "True"), pod("10.0.0.3", "True")];
-        let server = move |request: http::Request<Body>| {
-            let said = match request.uri().path() {
-                path if path.ends_with("/pods") => {
-                    json!({"apiVersion": "v1", "kind": "PodList", "metadata": {}, "items": pods})
-                }
-                path if path.contains("/secrets/") => json!({"metadata": {}, "data": data}),
-                _ => json!({"metadata": {"uid": "set"}}),
-            };
-            let answer = http::Response::new(Body::from(said.to_string().into_bytes()));
-            std::future::ready(Ok::<_, tower::BoxError>(answer))
-        };
-        let kubernetes = Client::new(tower::service_fn(server), "shop");
-        let key = ("shop".to_owned(), "orders".to_owned());
-        // One that is cut off from the others answers as well, and can change nothing.
-        let who = |client: AdminClient| std::future::ready(Ok::<_, CallError>(format!("{client:?}")));
-        let (_, asked) = find(&kubernetes, &key, who).await.unwrap();
-        assert!(asked.contains("10.0.0.2"), "{asked}");
-    }
-
-    #[tokio::test]
     async fn another_broker_is_looked_for_once_the_one_that_is_followed_is_not_ready() {
         let nobody =
             |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("no route to host".into()) };
-        let (links, _looked_at) = Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0);
+        let (links, _looked_at) =
+            Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
         let key = ("shop".to_owned(), "orders".to_owned());
         for ready in [http::StatusCode::OK, http::StatusCode::SERVICE_UNAVAILABLE] {
             let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
@@ -529,7 +503,8 @@ mod tests {
     #[tokio::test]
     async fn a_list_that_never_ends_is_given_up() {
         let nobody = |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("gone".into()) };
-        let (links, _looked_at) = Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0);
+        let (links, _looked_at) =
+            Links::new(Client::new(tower::service_fn(nobody), "shop"), resources().0, resources().0);
         let key = ("shop".to_owned(), "orders".to_owned());
         for (step, why, kept) in [(0, "again and again", 1), (1, "than the operator keeps", 0)] {
             let next = AtomicUsize::new(100);

@@ -22,6 +22,7 @@ use crate::{
     links::{LinkError, find, find_with_pod},
     message_queue::archive_mark,
     names::BACKUP_FINALIZER,
+    own_brokers::recorded_id,
     times::since,
 };
 
@@ -147,7 +148,7 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
         let request = request.clone();
         async move { client.back_up(&request).await }
     };
-    let (pod, view) = match find_with_pod(&context.client, &key, ask).await {
+    let (pod, view) = match find_with_pod(&context.client, &key, recorded_id(&of), ask).await {
         Ok((pod, _, view)) => (pod, view),
         Err(LinkError::Reconcile(error)) => return Err(error),
         Err(error) => return Ok(Stage::Waits(Reason::ClusterNotReady, chain(&error))),
@@ -199,7 +200,7 @@ async fn remove(
         Parting::Wait(why) => return Ok(Err(why)),
         Parting::Tell => {}
     }
-    if of.is_some_and(|cluster| cluster.spec.backup.is_none()) {
+    if of.as_ref().is_some_and(|cluster| cluster.spec.backup.is_none()) {
         // No broker knows any more where the archive is.
         return Ok(Ok(()));
     }
@@ -209,7 +210,7 @@ async fn remove(
         let removal = removal.clone();
         async move { client.remove_backup(&removal).await }
     };
-    match find(&context.client, &key, ask).await {
+    match find(&context.client, &key, of.as_deref().and_then(recorded_id), ask).await {
         Ok(_) => {
             let note = format!("what backup {} had in the archive is gone, but for what others need", backup.name);
             context.tell(resource, EventType::Normal, "BackupRemoved", "Remove", note).await;

@@ -45,7 +45,7 @@ fn keep_namespace(server: &ApiServer) {
 }
 
 /// A user whose resource was deleted, and that the cluster may know.
-fn keep_deleted_user(server: &ApiServer) {
+pub(super) fn keep_deleted_user(server: &ApiServer) {
     keep_namespace(server);
     keep_user(server, |user| {
         user["metadata"]["deletionTimestamp"] = json!("2026-11-22T12:00:00Z");

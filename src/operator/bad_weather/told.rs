@@ -1,6 +1,9 @@
 //! What a broker is told.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use ferrymq_admin_api::{
@@ -16,7 +19,9 @@ use tokio::time::sleep;
 use super::{
     MINUTE,
     api_server::{ApiServer, Weather},
-    condition, refusal, says, under,
+    condition,
+    partings::keep_deleted_user,
+    refusal, says, under,
 };
 use crate::{
     fixture::{node, shard, user_resource, view},
@@ -26,14 +31,16 @@ use crate::{
 };
 
 /// The operator at work on a cluster with one broker that runs; that is silent where it has no answer, and refuses where
-/// its answer is an error.
+/// its answer is an error. Unless its answer says otherwise, it starts, and is of that cluster.
 async fn with_broker(
     server: &Arc<ApiServer>,
     answer: impl Fn(&InMemoryCall) -> Option<Value> + Send + Sync + 'static,
     story: impl Future<Output = ()>,
 ) {
     let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-        Box::pin(std::future::ready(answer(&call).map(|said| (status_of(&said), Bytes::from(said.to_string())))))
+        let of_itself = || (call.route == routes::NODE).then(|| json!(node(0, Phase::Starting, Some("c"))));
+        let said = answer(&call).or_else(of_itself);
+        Box::pin(std::future::ready(said.map(|said| (status_of(&said), Bytes::from(said.to_string())))))
     });
     let story = async {
         sleep(MINUTE).await;
@@ -123,6 +130,36 @@ async fn a_user_that_is_deleted_is_removed_also_where_there_are_more_than_are_re
     with_broker(&server, answer, async {
         assert_eq!(*removed.lock().unwrap(), [json!("billing")], "whoever has its password gets in for ever");
         assert_eq!(server.object("users/billing").unwrap()["metadata"]["finalizers"], json!([]));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_that_is_deleted_is_removed_from_brokers_that_have_no_stateful_set() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    keep_deleted_user(&server);
+    let is_orphan = Arc::new(AtomicBool::new(false));
+    let answers = Arc::clone(&is_orphan);
+    let answer = move |call: &InMemoryCall| match call.route {
+        routes::USERS_AFTER => Some(json!({"users": []})),
+        routes::USER if answers.load(Ordering::SeqCst) => Some(Value::Null),
+        _ => None,
+    };
+    with_broker(&server, answer, async {
+        let finalizers = || server.object("users/billing").unwrap()["metadata"]["finalizers"].clone();
+        server.set(Weather::RefusesOne("statefulsets/orders", refusal(422, "it cannot be")));
+        server.remove("statefulsets/orders");
+        let path = "/api/v1/namespaces/shop/pods/orders-0";
+        let mut pod = server.object(path).unwrap();
+        pod["metadata"]["ownerReferences"] = json!([]);
+        server.keep(path, pod);
+        sleep(MINUTE).await;
+        assert_eq!(finalizers(), json!([USER_FINALIZER]));
+        is_orphan.store(true, Ordering::SeqCst);
+        sleep(10 * MINUTE).await;
+        assert!(!server.has("statefulsets/orders"));
+        assert_eq!(finalizers(), json!([]), "whoever has its password gets in");
     })
     .await;
 }

@@ -43,6 +43,7 @@ use crate::{
     },
     names,
     objects::{Kind, controller},
+    own_brokers,
 };
 
 /// How long the watch may take to tell of all backups.
@@ -501,13 +502,8 @@ async fn pods(
         .await
         .map_err(|source| ReconcileError::Read { what: format!("the pods of {cluster}"), source })?;
     let uid = stateful_set.and_then(ResourceExt::uid);
-    // One that nobody controls is between two StatefulSets of ours: the next one takes it.
-    let controller = |pod: &Pod| {
-        let mut owners = pod.owner_references().iter();
-        owners.find(|owner| owner.controller == Some(true)).map(|owner| owner.uid.clone())
-    };
-    let ours = pods.items.into_iter().filter(|pod| controller(pod).is_none_or(|owner| Some(owner) == uid));
-    Ok(ours.filter_map(|pod| Some((names::ordinal(cluster, &pod.name_any())?, without_writers(pod)))).collect())
+    let ours = |pod: Pod| Some((own_brokers::ordinal(&pod, cluster, uid.as_deref())?, without_writers(pod)));
+    Ok(pods.items.into_iter().filter_map(ours).collect())
 }
 
 pub(super) async fn claims(

@@ -12,6 +12,7 @@ use crate::{
     links::{LinkError, secret_text},
     message_queue::build::AUTHORITIES_KEY,
     names::{self, USER_PASSWORD_LABEL},
+    own_brokers::recorded_id,
     siblings,
     user::links::UserLink,
 };
@@ -93,11 +94,11 @@ pub(crate) async fn for_removal(user: &CheckedUser, context: &Context) -> Result
 /// The cluster, the other users, and what the broker has.
 async fn around(user: &CheckedUser, context: &Context) -> Result<Observed, ReconcileError> {
     let (cluster, resource) = cluster_state::read(&user.namespace, &user.cluster, context);
-    let checked = resource.and_then(|resource| Cluster::check(&resource).ok());
+    let checked = resource.as_deref().and_then(|resource| Cluster::check(resource).ok());
     let (older, living) = others(user, context);
     let mut observed = Observed { cluster, checked, older, living, ..Observed::default() };
     if matches!(observed.cluster, ClusterState::Formed(_)) {
-        ask(user, context, &mut observed).await?;
+        ask(user, resource.as_deref().and_then(recorded_id), context, &mut observed).await?;
     }
     Ok(observed)
 }
@@ -177,8 +178,13 @@ fn others(user: &CheckedUser, context: &Context) -> (Option<String>, Vec<String>
     (older, all.iter().filter_map(|other| other.uid()).chain(unreadable).collect())
 }
 
-async fn ask(user: &CheckedUser, context: &Context, observed: &mut Observed) -> Result<(), ReconcileError> {
-    match context.user_links.to(&user.namespace, &user.cluster, &user.name).await {
+async fn ask(
+    user: &CheckedUser,
+    id: Option<&str>,
+    context: &Context,
+    observed: &mut Observed,
+) -> Result<(), ReconcileError> {
+    match context.user_links.to(&user.namespace, &user.cluster, id, &user.name).await {
         Ok((link, view)) => {
             observed.view = view;
             observed.link = Some(link);

@@ -86,19 +86,20 @@ impl UserLinks {
         Self { client, clusters: Mutex::default() }
     }
 
-    /// A broker that answers, and what it had of this user a moment ago at most.
+    /// A broker of the cluster with this id that answers, and what it had of this user a moment ago at most.
     pub(crate) async fn to(
         &self,
         namespace: &str,
         cluster: &str,
+        id: Option<&str>,
         user: &str,
     ) -> Result<(UserLink, Option<UserView>), LinkError> {
-        let (client, users) = self.hear((namespace.to_owned(), cluster.to_owned())).await??;
+        let (client, users) = self.hear((namespace.to_owned(), cluster.to_owned()), id).await??;
         let view = users.as_deref().and_then(|users| users.iter().find(|view| view.name == user)).cloned();
         Ok((UserLink { client, has_too_many: users.is_none() }, view))
     }
 
-    async fn hear(&self, key: ClusterKey) -> Result<Heard, ReconcileError> {
+    async fn hear(&self, key: ClusterKey, id: Option<&str>) -> Result<Heard, ReconcileError> {
         let place = Arc::clone(self.clusters().entry(key.clone()).or_default());
         let changes = place.changes();
         if let Some(heard) = place.fresh(changes) {
@@ -123,7 +124,7 @@ impl UserLinks {
                 answer => answer.map(Some),
             }
         };
-        let heard = match find(&self.client, &key, users).await {
+        let heard = match find(&self.client, &key, id, users).await {
             Ok((client, users)) => Ok((client, users.map(Arc::new))),
             Err(LinkError::Silent(silence)) => Err(silence),
             Err(LinkError::Reconcile(error)) => return Err(error),
@@ -236,7 +237,7 @@ mod tests {
         };
         let links = UserLinks::new(Client::new(tower::service_fn(nothing), "default"));
         for _ in 0..100 {
-            assert!(links.to("shop", "orders", "billing").await.is_err());
+            assert!(links.to("shop", "orders", Some("c"), "billing").await.is_err());
         }
         let asked = asked.load(Ordering::Relaxed);
         assert!(asked < 10, "asked {asked} times for 100 users");
