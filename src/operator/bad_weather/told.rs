@@ -287,6 +287,53 @@ async fn who_is_to_be_shut_out_is_also_while_the_spec_cannot_be() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn who_is_to_be_shut_out_is_at_the_clusters_own_brokers_and_a_foreign_one_is_told_nothing() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    // Whether it was the foreign one that was told, and what.
+    let calls = Arc::new(Mutex::new(Vec::<(bool, &str)>::new()));
+    let heard = Arc::clone(&calls);
+    let answer = move |call: &InMemoryCall| {
+        let is_foreign = call.base.contains("10.0.0.1");
+        let declared =
+            json!({"owner": {"name": "shop/billing", "uid": "gone"}, "passwordVersion": "1", "permissions": []});
+        match call.route {
+            routes::NODE if is_foreign => Some(json!(node(0, Phase::Serving, Some("another")))),
+            routes::NODE => Some(json!(node(1, Phase::Serving, Some("c")))),
+            routes::USERS_AFTER => Some(json!({"users": [{"name": "billing", "declared": declared}]})),
+            routes::USERS | routes::USER => {
+                heard.lock().unwrap().push((is_foreign, call.route));
+                Some(Value::Null)
+            }
+            _ => None,
+        }
+    };
+    with_broker(&server, answer, async {
+        let told = || std::mem::take(&mut *calls.lock().unwrap());
+        let mut own = server.object("pods/orders-0").unwrap();
+        own["metadata"]["name"] = json!("orders-1");
+        own["metadata"]["uid"] = json!("q");
+        own["status"]["podIP"] = json!("10.0.0.2");
+        server.keep("/api/v1/namespaces/shop/pods/orders-1", own);
+        sleep(MINUTE).await;
+        assert_eq!(says(&server, ConditionType::Ready).0, Reason::ForeignCluster.as_str());
+        assert_eq!(told(), [(false, routes::USERS), (false, routes::USER)]);
+
+        // Nor does it matter whose the StatefulSet is.
+        let path = "/apis/apps/v1/namespaces/shop/statefulsets/orders";
+        let mut set = server.object(path).unwrap();
+        set["metadata"]["ownerReferences"] = json!([]);
+        server.keep(path, set);
+        // "new"
+        set_in_secret(&server, "password", "bmV3");
+        sleep(MINUTE).await;
+        assert_eq!(says(&server, ConditionType::Ready).0, Reason::NameTaken.as_str());
+        assert_eq!(told(), [(false, routes::USERS), (false, routes::USER)]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cluster_whose_own_user_is_to_have_the_name_of_another_says_that_the_old_password_counts() {
     let server = ApiServer::new(Weather::Fine);
     server.keep_formed(|_| {});

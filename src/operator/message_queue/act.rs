@@ -30,7 +30,9 @@ use crate::{
         trouble::Trouble,
         volumes, zones,
     },
-    names, user,
+    names,
+    own_brokers::recorded_id,
+    user,
 };
 
 /// How long a broker may take to form the cluster: it asks every member.
@@ -140,26 +142,26 @@ pub(crate) async fn look_after(
     if matches!(plan.forming, Forming::Finish | Forming::Done) {
         let backups = backups::carry_out(resource, cluster, observed, Timestamp::now(), context);
         aside("backups", cluster, context, done, backups).await;
-        tell_credentials(resource, observed, context, done).await;
-        remove_orphans(resource, observed, context).await;
+    }
+    tell_who_may_log_in(resource, observed, context, done).await;
+}
+
+/// What is done for brokers that run while nothing else can be: who may log in does not depend on the spec or on the StatefulSet,
+/// and a password that has leaked cannot wait.
+pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
+    let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
+    // Until then the Secrets may be somebody else's.
+    if formation.is_some_and(|formation| formation.complete) && !resource.spec.paused {
+        tell_who_may_log_in(resource, observed, context, done).await;
     }
 }
 
-/// What is done for brokers that run while their spec cannot be: who may log in does not depend on it, and a password that has
-/// leaked cannot wait.
-pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
-    let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
-    let Some(formation) = formation.filter(|formation| formation.complete) else { return };
-    let is_foreign = observed
-        .brokers
-        .values()
-        .flatten()
-        .any(|node| node.cluster_id.as_ref().is_some_and(|id| *id != formation.cluster_id));
-    if resource.spec.paused || is_foreign {
-        return;
+/// Tells the cluster's own brokers, whatever others there are.
+async fn tell_who_may_log_in(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
+    if !own_serving(resource, observed).is_empty() {
+        tell_credentials(resource, observed, context, done).await;
+        remove_orphans(resource, observed, context).await;
     }
-    tell_credentials(resource, observed, context, done).await;
-    remove_orphans(resource, observed, context).await;
 }
 
 /// Does something that what comes next does not depend on: what is refused of it is noted, tried again ever more seldom, and
@@ -247,6 +249,7 @@ async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context:
     let members = observed
         .view
         .as_ref()
+        .filter(|view| Some(view.cluster_id.as_str()) == recorded_id(resource))
         .map(|view| (view.nodes.len(), view.nodes.iter().map(|node| node.id).max().unwrap_or_default()));
     let Some(version) = credentials_version(observed, members) else { return };
     let told = resource.status.as_ref().and_then(|status| status.credentials_version.as_ref());
@@ -260,7 +263,7 @@ async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context:
         return;
     }
     let mut why = None;
-    for ordinal in serving(observed) {
+    for ordinal in own_serving(resource, observed) {
         let Ok(Some(client)) = client(observed, ordinal) else { continue };
         let told = match client.put_user(&user(observed)).await {
             Ok(()) => user::remove_orphans(resource, &client, context).await,
@@ -303,7 +306,7 @@ async fn remove_orphans(resource: &MessageQueue, observed: &Observed, context: &
     if crate::model::Flaw::KeepOrphans.is_set() {
         return;
     }
-    let client = serving(observed).first().and_then(|ordinal| client(observed, *ordinal).ok().flatten());
+    let client = own_serving(resource, observed).first().and_then(|ordinal| client(observed, *ordinal).ok().flatten());
     let Some(client) = client.filter(|_| context.orphans.is_due(&resource.uid().unwrap_or_default())) else { return };
     if let Err(error) = user::remove_orphans(resource, &client, context).await {
         let cluster = resource.name_any();
@@ -314,6 +317,13 @@ async fn remove_orphans(resource: &MessageQueue, observed: &Observed, context: &
 pub(crate) fn serving(observed: &Observed) -> Vec<u32> {
     let serving = |ordinal: &&u32| observed.node(**ordinal).is_some_and(|node| node.phase == Phase::Serving);
     observed.brokers.keys().filter(serving).copied().collect()
+}
+
+/// Those that serve, and belong to the cluster that the resource has recorded.
+pub(crate) fn own_serving(resource: &MessageQueue, observed: &Observed) -> Vec<u32> {
+    let Some(id) = recorded_id(resource) else { return Vec::new() };
+    let is_own = |ordinal: &u32| observed.node(*ordinal).is_some_and(|node| node.cluster_id.as_deref() == Some(id));
+    serving(observed).into_iter().filter(is_own).collect()
 }
 
 async fn restart(

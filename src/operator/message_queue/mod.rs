@@ -291,14 +291,11 @@ async fn refuse(
     context: &Context,
 ) -> Result<Action, ReconcileError> {
     let mut trouble = obstacle.trouble();
-    let mut told = resource.status.as_ref().and_then(|status| status.credentials_version.clone());
-    if matches!(obstacle, Obstacle::Invalid(_)) {
-        let mut done = Done::default();
-        act::look_after_users(resource, observed, context, &mut done).await;
-        told = status::credentials_told(resource, observed, &done);
-        if let Some(setback) = done.setback {
-            trouble.message = format!("{}; besides, {}", trouble.message, setback.message);
-        }
+    let mut done = Done::default();
+    act::look_after_users(resource, observed, context, &mut done).await;
+    let told = status::credentials_told(resource, observed, &done);
+    if let Some(setback) = done.setback {
+        trouble.message = format!("{}; besides, {}", trouble.message, setback.message);
     }
     let status = MessageQueueStatus { credentials_version: told, ..status::of_obstacle(resource, trouble) };
     publish(resource, status, context).await?;

@@ -82,7 +82,7 @@ fn with_told_mirrors(record: FormationRecord, observed: &Observed) -> FormationR
 pub(crate) fn credentials_told(resource: &MessageQueue, observed: &Observed, done: &Done) -> Option<String> {
     let before = resource.status.as_ref().and_then(|status| status.credentials_version.clone());
     // Where none serves, they may come back with less than they were told: recovered by one that was behind, or on older volumes.
-    let still_told = before.filter(|_| !act::serving(observed).is_empty());
+    let still_told = before.filter(|_| !act::own_serving(resource, observed).is_empty());
     done.credentials_version.clone().or(still_told)
 }
 
@@ -312,7 +312,9 @@ mod tests {
     fn brokers_that_may_come_back_with_an_old_password_are_told_the_user_again() {
         let (cluster, mut resource) = (cluster(THREE), resource(THREE));
         let before = status(&serving(), |_| {});
-        resource.status = Some(MessageQueueStatus { credentials_version: Some("7".to_owned()), ..before });
+        let record = serde_json::json!({"clusterId": "c", "time": "2026-11-22T12:00:00Z", "complete": true});
+        let formation = serde_json::from_value(record).unwrap();
+        resource.status = Some(MessageQueueStatus { formation, credentials_version: Some("7".to_owned()), ..before });
         let plan = Plan { forming: Forming::Done, ..plan(&cluster) };
         let told = |observed: &Observed| of(&resource, &cluster, observed, &plan, &Done::default()).credentials_version;
         let mut observed = serving();
