@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrymq_api::{Cluster, MessageQueue};
+use ferrymq_api::{Cluster, ConditionType, MessageQueue, MessageQueueStatus, Reason};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
 
@@ -22,6 +22,8 @@ pub(crate) enum ClusterState {
     Unreadable,
     /// It is there, and was not formed yet.
     Unformed,
+    /// It has recorded no cluster, and brokers of one may serve under its name all the same.
+    Unfound,
     /// It was found on volumes that had been retained, and its brokers start with what they knew.
     Returning,
     /// It is there.
@@ -73,7 +75,7 @@ impl ClusterState {
             ))),
             Self::Going => Err(NotUsable::Going(format!("MessageQueue {cluster} is being deleted"))),
             Self::Unreadable => Err(NotUsable::NotReady(unreadable(cluster))),
-            Self::Unformed => {
+            Self::Unformed | Self::Unfound => {
                 Err(NotUsable::NotReady(format!("cluster {cluster} is not formed yet; see its own status")))
             }
             Self::Returning => Err(NotUsable::NotReady(returning(cluster))),
@@ -86,6 +88,9 @@ impl ClusterState {
         match self {
             Self::Absent | Self::AbsentAmong(_) | Self::Going | Self::Unformed => Parting::Free,
             Self::Unreadable => Parting::Wait(unreadable(cluster)),
+            Self::Unfound => Parting::Wait(format!(
+                "brokers may serve under MessageQueue {cluster}, and cannot be told before it has found them; see its status"
+            )),
             Self::Returning => Parting::Wait(returning(cluster)),
             Self::Formed(Formed { paused: true, .. }) => Parting::Wait(format!(
                 "MessageQueue {cluster} is paused, and nothing of it is changed until spec.paused is false"
@@ -133,9 +138,18 @@ pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterSt
         }),
         // Whoever forms one anew writes down its members.
         Some(formation) if formation.members.is_empty() => ClusterState::Returning,
+        None if cluster.status.as_ref().is_none_or(may_have_brokers) => ClusterState::Unfound,
         _ => ClusterState::Unformed,
     };
     (state, Some(cluster))
+}
+
+/// Whether brokers may serve under a resource that has recorded no cluster: some do, or it has pods and is kept from finding theirs.
+fn may_have_brokers(status: &MessageQueueStatus) -> bool {
+    let obstacles = [Reason::NameTaken, Reason::ForeignCluster, Reason::Invalid];
+    let ready = status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str());
+    let is_kept = ready.is_some_and(|ready| obstacles.iter().any(|reason| ready.reason == reason.as_str()));
+    status.ready_replicas > 0 || (status.replicas > 0 && is_kept)
 }
 
 /// A cluster with the mirrors that its status has recorded, where it has: its spec may say others.

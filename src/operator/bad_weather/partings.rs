@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ferrymq_api::ConditionType;
+use ferrymq_api::{ConditionType, Reason};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -79,6 +79,28 @@ async fn a_user_that_was_deleted_is_not_let_go_while_its_cluster_comes_back_on_i
     server.keep_formed(|cluster| cluster["status"]["formation"]["complete"] = json!(false));
     keep_deleted_user(&server);
     is_not_let_go(&server).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_that_was_deleted_waits_for_brokers_that_were_never_found_unless_there_are_none_or_its_namespace_goes() {
+    for (has_pod, namespace_goes, waits) in [(true, false, true), (false, false, false), (true, true, false)] {
+        let server = ApiServer::new(Weather::Fine);
+        let left = |version: &str, kind: &str, name: &str| json!({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "shop", "uid": name}});
+        server.keep("/apis/apps/v1/namespaces/shop/statefulsets/orders", left("apps/v1", "StatefulSet", "orders"));
+        if has_pod {
+            server.keep("/api/v1/namespaces/shop/pods/orders-0", left("v1", "Pod", "orders-0"));
+        }
+        keep_deleted_user(&server);
+        // No watch tells this operator of the status that it writes: for its users the cluster was never looked at.
+        is_not_let_go(&server).await;
+        assert_eq!(condition(&server.cluster(), ConditionType::Ready).0, Reason::NameTaken.as_str());
+        if namespace_goes {
+            keep_going_namespace(&server);
+        }
+        under(&server, sleep(MINUTE)).await;
+        let finalizers = server.object("users/billing").unwrap()["metadata"]["finalizers"].clone();
+        assert_eq!(finalizers == json!([USER_FINALIZER]), waits, "{has_pod}, {namespace_goes}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

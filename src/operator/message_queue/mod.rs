@@ -297,7 +297,7 @@ async fn refuse(
     if let Some(setback) = done.setback {
         trouble.message = format!("{}; besides, {}", trouble.message, setback.message);
     }
-    let status = MessageQueueStatus { credentials_version: told, ..status::of_obstacle(resource, trouble) };
+    let status = MessageQueueStatus { credentials_version: told, ..status::of_obstacle(resource, observed, trouble) };
     publish(resource, status, context).await?;
     context.backoff.went_on(&uid(resource));
     Ok(Action::requeue(SLOW))

@@ -86,11 +86,14 @@ pub(crate) fn credentials_told(resource: &MessageQueue, observed: &Observed, don
     done.credentials_version.clone().or(still_told)
 }
 
-/// The status of a resource for which nothing can be done; what was known of its brokers stays.
-pub(crate) fn of_obstacle(resource: &MessageQueue, obstacle: Trouble) -> MessageQueueStatus {
+/// The status of a resource for which nothing can be done. What was known of its brokers stays, but for how many there are: a
+/// deletion goes by that where they were never found.
+pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle: Trouble) -> MessageQueueStatus {
     let Trouble { reason, message, stalls } = obstacle;
     let says = [(ConditionType::Ready, false), (ConditionType::Reconciling, !stalls), (ConditionType::Stalled, stalls)];
-    changed(resource, &says, reason, &message)
+    let status = changed(resource, &says, reason, &message);
+    let replicas = count(observed.pods.len());
+    MessageQueueStatus { replicas, ready_replicas: status.ready_replicas.min(replicas), ..status }
 }
 
 /// The status of a resource of which the API server does not give what there is. What was known stays; brokers serve
