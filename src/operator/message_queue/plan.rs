@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// How long brokers may be away before what was begun counts as stopped.
-const COMES_BACK_WITHIN: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const COMES_BACK_WITHIN: SignedDuration = SignedDuration::from_mins(10);
 
 /// What may happen now.
 #[derive(Debug, Clone, PartialEq)]
@@ -110,7 +110,8 @@ pub(crate) fn next(
     let gate = update.as_ref().map_or(Gate::Open, |update| update.gate);
     let restart = match restart::decide(cluster, observed, gate) {
         Restart::Wait(why) if overdue => {
-            restart::where_none_serves(observed).map_or(Restart::Wait(why), Restart::Replace)
+            let stuck = restart::where_none_serves(observed).or_else(|| restart::long_unplaced(observed, now));
+            stuck.map_or(Restart::Wait(why), Restart::Replace)
         }
         restart => restart,
     };

@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 
 use ferrymq_admin_api::{ClusterStatus, Phase};
 use ferrymq_api::Cluster;
-use k8s_openapi::api::{
-    apps::v1::StatefulSet,
-    core::v1::{PersistentVolumeClaim, Pod},
+use k8s_openapi::{
+    api::{
+        apps::v1::StatefulSet,
+        core::v1::{PersistentVolumeClaim, Pod},
+    },
+    jiff::Timestamp,
 };
 use kube::ResourceExt;
 
@@ -16,8 +19,9 @@ use crate::{
     message_queue::{
         dereference::{Observed, is_ready},
         machines, majority,
+        plan::COMES_BACK_WITHIN,
         scale::is_emptied,
-        trouble,
+        trial, trouble,
         update::Gate,
     },
     names::{self, TRIED_ANNOTATION},
@@ -247,6 +251,23 @@ pub(crate) fn where_none_serves(observed: &Observed) -> Option<u32> {
     let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
     let is_helped = |ordinal: &u32| !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal);
     outdated.into_iter().find(is_helped).filter(|_| stands_still(observed))
+}
+
+/// Who is to be replaced as no machine has taken it for long: it runs nowhere, and only another pod asks for other machines. A
+/// machine may yet take it as it is, so it gets only what another broker serves with, or what no other one tries.
+pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> {
+    let is_long = |since: Timestamp| now.duration_since(since) > COMES_BACK_WITHIN;
+    let waits =
+        |pod: &Pod| pod.metadata.deletion_timestamp.is_none() && machines::unplaced_since(pod).is_some_and(is_long);
+    // No pod is placed whose volume went with its machine, whatever it is made of.
+    let is_lost = |ordinal: u32| observed.lost_volumes.contains_key(&ordinal);
+    let is_helped = |ordinal: &u32| {
+        observed.pods.get(ordinal).is_some_and(waits) && !is_lost(*ordinal) && !takes_data_along(observed, *ordinal)
+    };
+    let runs = current(observed).any(|(other, _)| serves_clients(observed, other));
+    let is_tried = current(observed).any(|(other, _)| !is_lost(other)) || trial::is_one_made_anew(observed);
+    let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
+    outdated.into_iter().find(is_helped).filter(|_| runs || !is_tried)
 }
 
 /// In the order in which they are restarted: zone by zone, so that what is new shows in one of them before it is in the

@@ -129,7 +129,7 @@ pub(crate) fn next(
 }
 
 /// Whether a pod stops or is missing, and is about to be made of what the StatefulSet has.
-fn is_one_made_anew(observed: &Observed) -> bool {
+pub(super) fn is_one_made_anew(observed: &Observed) -> bool {
     (0..observed.replicas())
         .filter(|ordinal| !machines::is_away(observed, *ordinal))
         .any(|ordinal| observed.pods.get(&ordinal).is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()))

@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod trials;
+mod unplaced;
 
 /// What there is after an operator with this image has written its objects.
 fn written_by(spec: &str, image: &str) -> Observed {
