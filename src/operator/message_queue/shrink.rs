@@ -90,12 +90,13 @@ fn draining(view: &ClusterStatus, wanted: u32) -> Option<u32> {
 }
 
 /// Whether one of so many brokers is refused its claim, and the template has a size that is not asked for any more: a quota or a
-/// `LimitRange` may allow the one that is.
+/// `LimitRange` may allow the one that is. That must have room for what the brokers have, as the new volume is filled with it.
 pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, brokers: u32) -> bool {
-    let is_other = |template: u64| template != volumes::wanted(cluster, observed).bytes;
+    let size = volumes::wanted(cluster, observed);
     observed.pod_refusal.as_ref().is_some_and(|why| !why.contains(CLAIM_GOES))
         && (0..brokers).any(|ordinal| !observed.claims.contains_key(&ordinal))
-        && template_size(observed.stateful_set.as_ref()).is_some_and(is_other)
+        && template_size(observed.stateful_set.as_ref()).is_some_and(|template| template != size.bytes)
+        && does_not_fit(cluster, observed, &size, &volumes::too_large(&size, observed)).is_none()
 }
 
 fn template_size(set: Option<&StatefulSet>) -> Option<u64> {
@@ -258,6 +259,17 @@ mod tests {
         assert!(is_made_anew("2Gi", &observed), "no broker has to say anything for that");
         (0..4).for_each(|ordinal| claim(&mut observed, ordinal, "2Gi", false));
         assert!(!is_made_anew("2Gi", &observed), "it is the pod that is refused");
+    }
+
+    #[test]
+    fn a_template_whose_claims_are_refused_gets_no_size_that_is_too_small_for_what_there_is() {
+        let mut observed = Observed { view: None, ..observed("2Gi", &THREE) };
+        observed.claims.remove(&2);
+        observed.pod_refusal = Some("exceeded quota".to_owned());
+        assert_eq!(decided(&observed), (3, Step::Retemplate));
+        let Some(Ok(node)) = observed.brokers.get_mut(&1) else { panic!("broker 1 answers") };
+        node.disk = Some(DiskUse { used_bytes: 900 << 20, capacity_bytes: 2 << 30 });
+        assert_eq!(decided(&observed), (3, Step::None));
     }
 
     #[test]
