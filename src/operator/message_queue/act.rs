@@ -104,18 +104,22 @@ pub(crate) async fn carry_out(
         Forming::Wait(_) | Forming::Done | Forming::DataLost(_) | Forming::Foreign(_) => {}
     }
     look_after(resource, cluster, observed, plan, context, done).await;
-    // Forming waits for every broker, also for one whose claim is refused.
-    if matches!((&plan.forming, &plan.scale.step), (Forming::Wait(_), Step::Retemplate)) {
-        let scaling = scaling::carry_out(resource, cluster, observed, &plan.scale.step, context);
-        aside("scaling", cluster, context, done, scaling).await;
-    }
-    if matches!(plan.forming, Forming::Finish | Forming::Done) {
+    let is_formed = matches!(plan.forming, Forming::Finish | Forming::Done);
+    // Forming waits for every broker, also for one whose claim is refused, or whose volume went with its machine.
+    let waits = matches!(plan.forming, Forming::Wait(_));
+    if is_formed {
         zones::tell(cluster, observed).await?;
+    }
+    if is_formed || (waits && plan.scale.step == Step::Retemplate) {
         let scaling = scaling::carry_out(resource, cluster, observed, &plan.scale.step, context);
         done.scale_refused = aside("scaling", cluster, context, done, scaling).await.flatten();
-        if let Some(LostVolume::GiveUp(ordinal)) = plan.lost_volume {
-            return scaling::give_up(resource, observed, ordinal, context).await;
-        }
+    }
+    if let Some(LostVolume::GiveUp(ordinal)) = plan.lost_volume
+        && (is_formed || waits)
+    {
+        return scaling::give_up(resource, observed, ordinal, context).await;
+    }
+    if is_formed {
         restart(resource, cluster, observed, plan, context, done).await?;
     } else if let (Restart::Replace(ordinal), Forming::Wait(_) | Forming::Form(_)) = (&plan.restart, &plan.forming) {
         replace(resource, *ordinal, "it cannot start as it is", observed, context, done).await?;

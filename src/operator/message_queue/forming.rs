@@ -97,7 +97,7 @@ pub(crate) fn may_be_left(cluster: &Cluster, observed: &Observed) -> Option<Stri
 }
 
 /// A volume may hold something, and its broker does not say what.
-fn is_unheard(observed: &Observed, ordinal: u32, claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn is_unheard(observed: &Observed, ordinal: u32, claim: &PersistentVolumeClaim) -> bool {
     is_bound(claim)
         && claim.metadata.deletion_timestamp.is_none()
         && !is_emptied(claim)
@@ -137,11 +137,7 @@ fn carry_out(
     brokers: &BTreeMap<u32, NodeStatus>,
     new_id: &str,
 ) -> Forming {
-    let still_there = recorded.members.iter().filter(|member| {
-        let ordinal = u32::try_from(member.ordinal).ok();
-        ordinal.and_then(|ordinal| brokers.get(&ordinal)).is_some_and(|node| node.uuid == member.uuid)
-    });
-    let still_there = still_there.count();
+    let still_there = unchanged_members(recorded, |ordinal| brokers.get(&ordinal));
     if still_there == recorded.members.len() && still_there > 0 {
         return Forming::Form(recorded.clone());
     }
@@ -151,6 +147,17 @@ fn carry_out(
         return Forming::Record(first(cluster, brokers, new_id));
     }
     Forming::DataLost(data_lost(recorded, cluster))
+}
+
+/// How many of those that were written down as members answer, with the volumes that they had then.
+pub(super) fn unchanged_members<'a>(
+    recorded: &FormationRecord,
+    answer: impl Fn(u32) -> Option<&'a NodeStatus>,
+) -> usize {
+    let unchanged = recorded.members.iter().filter(|member| {
+        u32::try_from(member.ordinal).ok().and_then(&answer).is_some_and(|node| node.uuid == member.uuid)
+    });
+    unchanged.count()
 }
 
 /// What to do where some brokers have their data still, and are no majority any more without those that lost theirs: none can
@@ -180,7 +187,7 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     ))
 }
 
-fn is_unformed(node: &NodeStatus) -> bool {
+pub(super) fn is_unformed(node: &NodeStatus) -> bool {
     node.phase == Phase::Unformed && node.cluster_id.is_none()
 }
 

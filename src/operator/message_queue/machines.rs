@@ -8,7 +8,7 @@ use k8s_openapi::{
 };
 
 use crate::{
-    message_queue::{dereference::Observed, majority, trouble::Trouble},
+    message_queue::{dereference::Observed, majority, trouble::Trouble, unformed},
     names,
 };
 
@@ -125,6 +125,9 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     if now < gives_up {
         return wait(format!("it is given up at {gives_up}, should the machine not come back"), false);
     }
+    if let Some(decided) = unformed::lost_volume(cluster, observed, ordinal) {
+        return Some(decided);
+    }
     let absent: Vec<String> = (0..cluster.replicas)
         .filter(|other| !observed.lost_volumes.contains_key(other) && !observed.serves(*other))
         .map(|other| names::pod(&cluster.name, other))
@@ -142,21 +145,26 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     match majority::lost_without(view, &away).len() {
         0 => Some(LostVolume::GiveUp(ordinal)),
         count => {
-            let (claim, pod) = (names::claim(&cluster.name, ordinal), names::pod(&cluster.name, ordinal));
             let total = view.shards.len();
             let others: Vec<&str> =
                 observed.lost_volumes.values().flat_map(|lost| &lost.hosts).map(String::as_str).collect();
             wait(
                 format!(
                     "{count} of {total} shards have no majority without what was on {}; bring that back, or give up what \
-                     only that volume has: kubectl delete pvc/{claim} pod/{pod} --namespace {}",
+                     only that volume has: {}",
                     others.join(", "),
-                    cluster.namespace
+                    command_to_give_up(cluster, ordinal)
                 ),
                 true,
             )
         }
     }
+}
+
+/// How a person gives up the volume of a broker.
+pub(super) fn command_to_give_up(cluster: &Cluster, ordinal: u32) -> String {
+    let (claim, pod) = (names::claim(&cluster.name, ordinal), names::pod(&cluster.name, ordinal));
+    format!("kubectl delete pvc/{claim} pod/{pod} --namespace {}", cluster.namespace)
 }
 
 /// What there is to say of a broker's machine.

@@ -34,6 +34,7 @@ mod strays;
 mod surplus;
 pub(crate) mod trial;
 pub(crate) mod trouble;
+mod unformed;
 pub(crate) mod update;
 mod validate;
 mod verdict;

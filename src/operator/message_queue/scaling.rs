@@ -63,7 +63,7 @@ pub(crate) async fn give_up(
     ordinal: u32,
     context: &Context,
 ) -> Result<(), ReconcileError> {
-    let why = "it was on a machine that is gone, and every shard has a majority elsewhere";
+    let why = "it was on a machine that is gone, and the other brokers can do without it";
     clear(resource, observed, ordinal, ("VolumeGivenUp", why), context).await?;
     stop(resource, observed, ordinal, context).await
 }

@@ -1,0 +1,168 @@
+//! A volume that went with its machine before there is a cluster. Forming waits for its broker, so nobody will ever serve and say
+//! that the others can do without it: it is given up where it is certain that it holds nothing. See
+//! docs/decisions/0014-machines-that-are-gone.md. Pure.
+
+use ferrymq_api::{Cluster, FormationRecord, MessageQueue};
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+
+use crate::{
+    message_queue::{
+        dereference::Observed,
+        forming::{is_unformed, is_unheard, unchanged_members},
+        machines::{LostVolume, command_to_give_up},
+        reclaim,
+    },
+    names,
+};
+
+/// What is to be done about the lost volume of this broker; nothing where the status or a broker knows of a cluster.
+pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<LostVolume> {
+    let resource = observed.resource.as_ref()?;
+    let recorded = resource.status.as_ref().and_then(|status| status.formation.as_ref());
+    if recorded.is_some_and(|recorded| recorded.complete) || !observed.brokers.values().flatten().all(is_unformed) {
+        return None;
+    }
+    let silent: Vec<String> = (0..cluster.replicas)
+        .filter(|other| !observed.lost_volumes.contains_key(other) && observed.node(*other).is_none())
+        .map(|other| names::pod(&cluster.name, other))
+        .collect();
+    if !silent.is_empty() {
+        let why = format!("it is not given up before {} answers", silent.join(", "));
+        return Some(LostVolume::Wait { ordinal, why, stalls: false });
+    }
+    // A cluster is written down before it is formed, and formed by a majority of those who were written down.
+    let was_not_formed = |recorded: &FormationRecord| {
+        unchanged_members(recorded, |member| observed.node(member)) * 2 > recorded.members.len()
+    };
+    // Also the others of which no broker tells: a cluster on them may have taken this one in.
+    let mut unknown =
+        observed.claims.iter().filter(|(other, claim)| **other == ordinal || is_unheard(observed, **other, claim));
+    if recorded.is_none_or(was_not_formed) && unknown.all(|(_, claim)| was_made_empty(resource, claim)) {
+        return Some(LostVolume::GiveUp(ordinal));
+    }
+    let why = format!(
+        "no cluster is formed without it, and it may hold one; bring the machine back, or give the volume up: {}",
+        command_to_give_up(cluster, ordinal)
+    );
+    Some(LostVolume::Wait { ordinal, why, stalls: true })
+}
+
+/// Whether a volume was made for this very claim, and that for this resource. A provisioner names what it makes after the uid of
+/// the claim; a volume that was there before, free or reserved, has another name, and may hold anything.
+fn was_made_empty(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
+    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    volume.zip(claim.metadata.uid.as_deref()).is_some_and(|(volume, uid)| volume.ends_with(uid))
+        && !reclaim::was_given(resource, claim)
+        && !reclaim::is_in_doubt(claim)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use ferrymq_admin_api::Phase;
+    use kube::{Client, client::Body};
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::{
+        context::Context,
+        fixture::{cluster, node, resource, rolling, settings},
+        message_queue::{
+            act::{self, Done},
+            machines::OnLostMachine,
+            plan::{self, Plan},
+        },
+        metrics::Stores,
+        watched::resources,
+    };
+
+    const THREE: &str = "{replicas: 3, storage: {size: 1Gi}}";
+
+    const MADE: &str = "2026-11-22T12:00:00Z";
+
+    const EARLIER: &str = "2026-11-21T12:00:00Z";
+
+    fn claim(made: &str, volume: &str) -> PersistentVolumeClaim {
+        let metadata = json!({"name": "data-orders-2", "uid": "u", "creationTimestamp": made,
+            "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}});
+        from_value(json!({"metadata": metadata, "spec": {"volumeName": volume}, "status": {"phase": "Bound"}})).unwrap()
+    }
+
+    /// Two brokers are empty, and the new volume of the third went with its machine.
+    fn lost(formation: Value) -> Observed {
+        let mut resource = resource(THREE);
+        resource.metadata.creation_timestamp = from_value(json!(MADE)).unwrap();
+        resource.status.get_or_insert_default().formation = from_value(formation).unwrap();
+        let mut observed = Observed { resource: Some(resource), view: None, ..rolling(["new", "new", "new"]) };
+        observed.brokers = (0..2).map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Unformed, None)))).collect();
+        observed.claims.insert(2, claim(MADE, "pvc-u"));
+        let lost = OnLostMachine { hosts: vec!["worker-2".to_owned()], waiting_since: MADE.parse().unwrap() };
+        observed.lost_volumes.insert(2, lost);
+        observed
+    }
+
+    fn planned(observed: &Observed) -> Plan {
+        let now = "2026-11-22T12:10:00Z".parse().unwrap();
+        plan::next(observed.resource.as_ref().unwrap(), &cluster(THREE), observed, &settings(), now)
+    }
+
+    /// Whether a person has to decide, where the volume stays.
+    fn stalls(observed: &Observed) -> Option<bool> {
+        match planned(observed).lost_volume.unwrap() {
+            LostVolume::Wait { stalls, .. } => Some(stalls),
+            LostVolume::GiveUp(_) => None,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_volume_that_went_with_its_machine_is_given_up_while_forming_waits_for_it() {
+        let deleted = Arc::new(Mutex::new(Vec::<String>::new()));
+        let noted = Arc::clone(&deleted);
+        let server = move |request: http::Request<Body>| {
+            if *request.method() == http::Method::DELETE {
+                noted.lock().unwrap().push(request.uri().path().to_owned());
+            }
+            let done = json!({"kind": "Status", "status": "Success"});
+            let answer = http::Response::new(Body::from(done.to_string().into_bytes()));
+            std::future::ready(Ok::<_, tower::BoxError>(answer))
+        };
+        let stores =
+            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let observed = lost(Value::Null);
+        let (resource, plan) = (observed.resource.as_ref().unwrap(), planned(&observed));
+        act::carry_out(resource, &cluster(THREE), &observed, &plan, &context, &mut Done::default()).await.unwrap();
+        assert_eq!(
+            *deleted.lock().unwrap(),
+            ["/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-2", "/api/v1/namespaces/shop/pods/orders-2"]
+        );
+    }
+
+    #[test]
+    fn a_lost_volume_that_may_hold_a_cluster_is_left_to_a_person() {
+        for (ordinal, made, volume) in [(2, EARLIER, "pvc-u"), (2, MADE, "disk-7"), (3, EARLIER, "pvc-u")] {
+            let mut observed = lost(Value::Null);
+            observed.claims.insert(ordinal, claim(made, volume));
+            assert_eq!(stalls(&observed), Some(true), "{ordinal} {made} {volume}");
+        }
+        let mut observed = lost(Value::Null);
+        observed.brokers.remove(&1);
+        assert_eq!(stalls(&observed), Some(false), "one has yet to say what it has");
+        observed.brokers.insert(1, Ok(node(1, Phase::Starting, Some("c"))));
+        assert_eq!(stalls(&observed), Some(false), "there is a cluster");
+        let formed = lost(json!({"clusterId": "c", "time": MADE, "complete": true}));
+        assert_eq!(stalls(&formed), Some(false), "it has all that is left");
+    }
+
+    #[test]
+    fn once_forming_was_begun_a_majority_must_prove_that_a_lost_volume_holds_nothing() {
+        let members: Vec<Value> =
+            (0..3).map(|ordinal| json!({"ordinal": ordinal, "uuid": format!("uuid-{ordinal}")})).collect();
+        let mut observed = lost(json!({"clusterId": "c", "time": MADE, "members": members}));
+        assert_eq!(stalls(&observed), None);
+        let Some(Ok(renewed)) = observed.brokers.get_mut(&1) else { panic!("broker 1 answers") };
+        renewed.uuid = "another".to_owned();
+        assert_eq!(stalls(&observed), Some(true));
+    }
+}
