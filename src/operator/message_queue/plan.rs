@@ -21,7 +21,7 @@ use crate::{
         restart::{self, Restart},
         scale::{self, Scale},
         trial::{self, Trial},
-        trouble,
+        trouble, unnamed_image,
         update::{Gate, Target, Update, gate},
         volumes,
     },
@@ -39,6 +39,8 @@ pub(crate) struct Plan {
     pub(crate) scale: Scale,
     /// The image of new pods.
     pub(crate) image: String,
+    /// The one that pods were last made of while the spec named none.
+    pub(crate) unnamed_image: Option<String>,
     /// When it is pulled.
     pub(crate) pull_policy: Option<String>,
     /// What pods are made of now, where that is to stay.
@@ -129,6 +131,7 @@ pub(crate) fn next(
     Plan {
         scale: scale::decide(cluster, observed),
         image,
+        unnamed_image: before.as_ref().and_then(|before| before.unnamed_image.clone()),
         pull_policy,
         shared: recipe::shared(before.as_ref(), trial.as_ref(), observed),
         kept,
@@ -183,9 +186,11 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     // something else was changed.
     let newer = Target { mark: &mark, image: brought, by_operator: true };
     let gate_of_newer = gate(cluster, newer, approved, now);
-    // One that no broker has served with does not outlast the spec that named it. The operator's own goes on being tried.
-    let served = before.served.as_ref().filter(|_| before.mark != mark && running != brought);
-    let stays = served.and_then(|served| recipe::image(&served.template)).unwrap_or(&running);
+    let fails = does_not_run(observed, overdue);
+    // One that no broker has served with does not outlast the spec that named it; nor, where it fails, the operator that brought
+    // it. This operator's own goes on being tried.
+    let is_given_up = running != brought && (before.mark != mark || fails);
+    let stays = unnamed_image::way_back(&before, is_given_up, observed).unwrap_or(&running);
     let image = asked.unwrap_or(if gate_of_newer == Gate::Open { brought } else { stays }).to_owned();
     let plan = |target: Target<'_>, brokers, gate| {
         let (id, image) = (target.id(), target.image.to_owned());
@@ -215,7 +220,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         Some(true) => Gate::Restore,
         _ if loses_certificate => Gate::Certificate,
         // What cannot start is not kept until a window opens.
-        _ if !target.by_operator && does_not_run(observed, overdue) => Gate::Open,
+        _ if fails => Gate::Open,
         Some(false) => Gate::Restore,
         None => gate(cluster, target, approved, now),
     };

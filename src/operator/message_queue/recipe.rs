@@ -6,7 +6,7 @@
 
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use ferrymq_api::{Cluster, ListenerPort};
-use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodTemplateSpec};
+use k8s_openapi::api::core::v1::{ContainerPort, Pod, PodSpec, PodTemplateSpec};
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,9 @@ pub(crate) struct Recipe {
     /// The last refusal of a pod that was to be the first one of this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) refused: Option<Refused>,
+    /// The image that pods were last made of while the spec named none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unnamed_image: Option<String>,
 }
 
 impl Recipe {
@@ -80,6 +83,7 @@ impl Recipe {
             shared: None,
             served: None,
             refused: None,
+            unnamed_image: None,
         })
     }
 
@@ -97,8 +101,12 @@ pub(crate) fn proof(token: &str, text: &str) -> String {
 
 /// The image of the brokers that are made of this.
 pub(crate) fn image(template: &PodTemplateSpec) -> Option<&str> {
-    let containers = &template.spec.as_ref()?.containers;
-    containers.iter().find(|container| container.name == "broker")?.image.as_deref()
+    image_in(template.spec.as_ref()?)
+}
+
+/// The image of the broker in such a pod.
+pub(crate) fn image_in(pod: &PodSpec) -> Option<&str> {
+    pod.containers.iter().find(|container| container.name == "broker")?.image.as_deref()
 }
 
 /// The file that brokers start with which are made of this, where they carry it along. Those of earlier versions read it in the
@@ -230,10 +238,7 @@ mod tests {
     fn led(spec: &str, waits: bool, observed: &Observed) -> Vec<(String, u16)> {
         let (before, cluster) = (cluster(BEFORE), cluster(spec));
         let mark = input(if waits { &before } else { &cluster });
-        let listeners = before.listeners;
-        let template = PodTemplateSpec::default();
-        let recipe =
-            Recipe { mark, template, configuration: None, shared: None, listeners, served: None, refused: None };
+        let recipe = Recipe { mark, ..recipe_of(&before) };
         let led = super::listeners(&cluster, Some(&recipe), observed);
         led.into_iter().map(|listener| (listener.name, listener.port)).collect()
     }
@@ -263,15 +268,7 @@ mod tests {
         let closed = "{storage: {size: 1Gi}, image: 'ferrymq:2', listeners: \
                       [{name: amqp, protocol: amqp, port: 5672, from: [{podSelector: {}}]}]}";
         let (before, cluster) = (cluster(BEFORE), cluster(closed));
-        let recipe = Recipe {
-            mark: input(&before),
-            template: PodTemplateSpec::default(),
-            configuration: None,
-            shared: None,
-            listeners: before.listeners,
-            served: None,
-            refused: None,
-        };
+        let recipe = recipe_of(&before);
         assert_eq!(super::listeners(&cluster, Some(&recipe), &Observed::default()), cluster.listeners);
     }
 
@@ -285,16 +282,7 @@ mod tests {
         for (rest, each_broker) in [("port: 5673", None), ("port: 5673, expose: {type: LoadBalancer}", Some(false))] {
             let cluster = with(rest);
             for mark in [input(&before), input(&cluster)] {
-                let (template, listeners) = (PodTemplateSpec::default(), before.listeners.clone());
-                let recipe = Recipe {
-                    mark,
-                    template,
-                    configuration: None,
-                    shared: None,
-                    listeners,
-                    served: None,
-                    refused: None,
-                };
+                let recipe = Recipe { mark, ..recipe_of(&before) };
                 let led = super::listeners(&cluster, Some(&recipe), &with_listeners([old, old, old])).remove(0);
                 assert_eq!((led.port, led.exposure.map(|exposure| exposure.each_broker)), (5672, each_broker));
             }
@@ -311,7 +299,16 @@ mod tests {
 
     fn recipe_of(cluster: &Cluster) -> Recipe {
         let (mark, template, listeners) = (input(cluster), PodTemplateSpec::default(), cluster.listeners.clone());
-        Recipe { mark, template, configuration: None, shared: None, listeners, served: None, refused: None }
+        Recipe {
+            mark,
+            template,
+            configuration: None,
+            shared: None,
+            listeners,
+            served: None,
+            refused: None,
+            unnamed_image: None,
+        }
     }
 
     #[test]

@@ -229,3 +229,64 @@ fn what_a_broker_serves_with_is_what_pods_are_made_of_from_then_on() {
     assert_eq!(image_of_set(&observed), Some("ferrymq:2"));
     assert!(!observed.stateful_set.unwrap().annotations().contains_key(names::TRIED_ANNOTATION));
 }
+
+const NEWER: &str = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+
+/// `NEWER` is rolled out over ferrymq:1, which no spec named; brokers of these revisions serve.
+fn on_the_way_to_newer(revisions: [&str; 3]) -> Observed {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
+    with_pods(&mut observed, revisions, None);
+    for (pod, revision) in observed.pods.values_mut().zip(revisions) {
+        let image = if revision == "new" { "ferrymq:2" } else { "ferrymq:1" };
+        pod.spec = serde_json::from_value(json!({"containers": [{"name": "broker", "image": image}]})).unwrap();
+    }
+    carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
+    observed
+}
+
+#[test]
+fn an_image_that_is_taken_out_before_all_brokers_have_it_is_taken_back() {
+    let labelled = "{storage: {size: 1Gi}, podTemplate: {labels: {team: shop}}}";
+    for revisions in [["old", "old", "old"], ["old", "old", "new"], ["old", "new", "new"]] {
+        for brought in ["ferrymq:1", "ferrymq:2", "ferrymq:3"] {
+            let mut observed = on_the_way_to_newer(revisions);
+            carry_out(THREE, &next_of(THREE, &observed, brought), &mut observed);
+            assert_eq!(image_of_set(&observed), Some("ferrymq:1"), "{revisions:?} {brought}");
+            assert_eq!(next_of(labelled, &observed, brought).image, "ferrymq:1", "the next edit turns round again");
+        }
+    }
+}
+
+#[test]
+fn brokers_do_not_go_back_to_an_image_that_the_last_one_has_left() {
+    let done = on_the_way_to_newer(["new", "new", "new"]);
+    let mut leaving = on_the_way_to_newer(["old", "new", "new"]);
+    let since = serde_json::from_value(json!("2026-11-22T11:59:59Z")).unwrap();
+    leaving.pods.get_mut(&0).unwrap().metadata.deletion_timestamp = since;
+    for observed in [done, leaving] {
+        assert_eq!(next_of(THREE, &observed, "ferrymq:1").image, "ferrymq:2", "the level may have risen");
+    }
+}
+
+#[test]
+fn an_image_that_does_not_start_goes_with_the_operator_that_brought_it() {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    let id = next_of(THREE, &observed, "ferrymq:2").update.unwrap().id;
+    carry_out(THREE, &approved_of(THREE, &observed, "ferrymq:2", Some(&id)), &mut observed);
+    with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
+    carry_out(THREE, &next_of(THREE, &observed, "ferrymq:2"), &mut observed);
+    assert_eq!(next_of(THREE, &observed, "ferrymq:2").image, "ferrymq:2", "its operator goes on trying it");
+
+    for brought in ["ferrymq:1", "ferrymq:3"] {
+        let mut observed = observed.clone();
+        let plan = next_of(THREE, &observed, brought);
+        assert_eq!((plan.kept.is_none(), plan.image.as_str()), (true, "ferrymq:1"), "{brought}");
+        carry_out(THREE, &plan, &mut observed);
+        observed.stateful_set.as_mut().unwrap().status.as_mut().unwrap().update_revision = Some("old".to_owned());
+        let plan = next_of(THREE, &observed, brought);
+        assert_eq!((plan.image.as_str(), &plan.restart), ("ferrymq:1", &Restart::Replace(2)), "{brought}");
+    }
+}

@@ -1,0 +1,26 @@
+//! The image of brokers whose spec names none, until somebody asks for the operator's. Pure.
+//!
+//! Why: `docs/decisions/0033-an-image-that-nobody-asks-for.md`.
+
+use crate::message_queue::{
+    dereference::Observed,
+    recipe::{self, Recipe},
+    restart::serves_clients,
+};
+
+/// The image to go back to, in the place of the one that pods are made of now. With `is_given_up` nobody asks for that any more.
+pub(super) fn way_back<'a>(before: &'a Recipe, is_given_up: bool, observed: &Observed) -> Option<&'a str> {
+    let served = before.served.as_ref().and_then(|served| recipe::image(&served.template));
+    // Once the last broker has left an image, the cluster may have a level that it does not know.
+    let unnamed = before.unnamed_image.as_deref().filter(|image| served == Some(*image) || is_in_use(image, observed));
+    unnamed.or(served.filter(|_| is_given_up))
+}
+
+/// Whether a broker serves with an image, and is not about to leave it.
+fn is_in_use(image: &str, observed: &Observed) -> bool {
+    observed.pods.iter().any(|(ordinal, pod)| {
+        pod.metadata.deletion_timestamp.is_none()
+            && pod.spec.as_ref().and_then(recipe::image_in) == Some(image)
+            && serves_clients(observed, *ordinal)
+    })
+}
