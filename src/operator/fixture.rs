@@ -140,6 +140,7 @@ pub(crate) fn plan(cluster: &Cluster) -> Plan {
         listeners: cluster.listeners.clone(),
         kept_claims: None,
         volume_size: cluster.storage.size.0.clone(),
+        shrinks: false,
         update: None,
         overdue: false,
         forming: Forming::Wait("the brokers start".to_owned()),

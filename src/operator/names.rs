@@ -59,6 +59,9 @@ pub(crate) const APPROVED_ANNOTATION: &str = "ferrymq.io/approved-plan";
 /// On the volume claim of a broker that was emptied and taken out of its cluster: that cluster.
 pub(crate) const EMPTIED_ANNOTATION: &str = "ferrymq.io/emptied";
 
+/// On a StatefulSet's template of claims, and so on these: it was made while volumes were larger than was asked for.
+pub(crate) const SHRINKS_ANNOTATION: &str = "ferrymq.io/made-to-shrink";
+
 /// On a broker's pod: the file that it starts with.
 pub(crate) const CONFIG_ANNOTATION: &str = "ferrymq.io/configuration";
 

@@ -55,6 +55,8 @@ pub(crate) struct Plan {
     pub(crate) kept_claims: Option<Vec<PersistentVolumeClaim>>,
     /// How big the volumes of new ones are.
     pub(crate) volume_size: String,
+    /// There are larger ones.
+    pub(crate) shrinks: bool,
     /// The restarts that are to come.
     pub(crate) update: Option<Update>,
     /// Brokers were away for longer than a restart takes.
@@ -128,6 +130,7 @@ pub(crate) fn next(
         (lost @ Forming::DataLost(_), _) => forming::may_be_left(cluster, observed).map_or(lost, Forming::Wait),
         (forming, _) => forming,
     };
+    let size = volumes::wanted(cluster, observed);
     Plan {
         scale: scale::decide(cluster, observed),
         image,
@@ -138,7 +141,8 @@ pub(crate) fn next(
         trial,
         listeners,
         kept_claims: live.and_then(|set| set.spec.as_ref()?.volume_claim_templates.clone()),
-        volume_size: volumes::wanted(cluster, observed).text,
+        shrinks: !volumes::too_large(&size, observed).is_empty(),
+        volume_size: size.text,
         update,
         overdue,
         forming,

@@ -70,7 +70,8 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     let scale = by_members(cluster, observed);
     // A spec that is refused may ask for volumes that are too small, or for no pods at all.
     let is_refused = matches!(scale.step, Step::Refused { .. } | Step::TooFull { .. });
-    if !is_refused && shrink::is_template_refused(cluster, observed, scale.replicas) {
+    let is_in_the_way = !is_refused && shrink::is_template_refused(cluster, observed, scale.replicas);
+    if is_in_the_way || (scale.step == Step::None && shrink::is_template_left_over(cluster, observed)) {
         return Scale { replicas: scale.replicas, step: Step::Retemplate };
     }
     scale

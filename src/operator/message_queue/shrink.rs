@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use ferrymq_admin_api::{ClusterStatus, DiskUse};
 use ferrymq_api::Cluster;
-use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
 
 use crate::{
     message_queue::{
@@ -15,7 +16,7 @@ use crate::{
         trial::CLAIM_GOES,
         volumes::{self, Size},
     },
-    names, quantity,
+    names,
 };
 
 /// A volume is this full at most, of a hundred, with what it is to take of that which is on the disks now.
@@ -61,7 +62,7 @@ pub(crate) fn next(
         return Some((wanted, Step::TooFull { why, undo: None }));
     }
     // New claims are made by the StatefulSet's template.
-    if template_size(observed.stateful_set.as_ref()).is_some_and(|template| template != size.bytes) {
+    if template_size(observed).is_some_and(|template| template != size.bytes) {
         return Some((wanted, Step::Retemplate));
     }
     let brokers = if helper { wanted + 1 } else { wanted };
@@ -89,20 +90,36 @@ fn draining(view: &ClusterStatus, wanted: u32) -> Option<u32> {
     view.nodes.iter().find(|node| node.draining && node.ordinal < wanted).map(|node| node.ordinal)
 }
 
-/// Whether one of so many brokers is refused its claim, and the template has a size that is not asked for any more: a quota or a
-/// `LimitRange` may allow the one that is. That must have room for what the brokers have, as the new volume is filled with it.
+/// Whether one of so many brokers is refused its claim, or a volume for it, and the template has a size that is not asked for any
+/// more: a quota, a `LimitRange` or the storage may allow the one that is. That must have room for what the brokers have, as
+/// the new volume is filled with it.
 pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, brokers: u32) -> bool {
-    let size = volumes::wanted(cluster, observed);
-    observed.pod_refusal.as_ref().is_some_and(|why| !why.contains(CLAIM_GOES))
-        && (0..brokers).any(|ordinal| !observed.claims.contains_key(&ordinal))
-        && template_size(observed.stateful_set.as_ref()).is_some_and(|template| template != size.bytes)
-        && does_not_fit(cluster, observed, &size, &volumes::too_large(&size, observed)).is_none()
+    let Some(size) = template_size(observed) else { return false };
+    let lacks_claim = observed.pod_refusal.as_ref().is_some_and(|why| !why.contains(CLAIM_GOES))
+        && (0..brokers).any(|ordinal| !observed.claims.contains_key(&ordinal));
+    let lacks_volume = observed.claims.range(..brokers).any(|(ordinal, claim)| {
+        volumes::requested(claim) == Some(size) && observed.claim_events.get(ordinal).is_some_and(|said| said.complaint)
+    });
+    let wanted = volumes::wanted(cluster, observed);
+    (lacks_claim || lacks_volume)
+        && size != wanted.bytes
+        && does_not_fit(cluster, observed, &wanted, &volumes::too_large(&wanted, observed)).is_none()
 }
 
-fn template_size(set: Option<&StatefulSet>) -> Option<u64> {
-    let templates = set?.spec.as_ref()?.volume_claim_templates.as_ref()?;
-    let requests = templates.first()?.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    quantity::bytes(&requests.get("storage")?.0)
+/// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown stays, as its claims
+/// grow too; of this one it is not known that they can.
+pub(super) fn is_template_left_over(cluster: &Cluster, observed: &Observed) -> bool {
+    template(observed).is_some_and(|template| template.annotations().contains_key(names::SHRINKS_ANNOTATION))
+        && template_size(observed).is_some_and(|size| size < volumes::wanted(cluster, observed).bytes)
+}
+
+/// What the StatefulSet makes claims of.
+fn template(observed: &Observed) -> Option<&PersistentVolumeClaim> {
+    observed.stateful_set.as_ref()?.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
+}
+
+fn template_size(observed: &Observed) -> Option<u64> {
+    volumes::requested(template(observed)?)
 }
 
 /// Why smaller volumes cannot be.
@@ -166,7 +183,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, resource, rolling, settings, shard, view},
-        message_queue::{build, certificates, plan, scale::decide},
+        message_queue::{build, certificates, dereference::Said, plan, scale::decide},
         names::EMPTIED_ANNOTATION,
         objects::Kind,
     };
@@ -323,6 +340,46 @@ mod tests {
         assert!(matches!((brokers, &step), (3, Step::Await(_))), "its pod stops first: {brokers} {step:?}");
     }
 
+    /// The StatefulSet is made anew for this spec.
+    fn make_anew(spec: &str, observed: &mut Observed) {
+        let cluster = cluster(spec);
+        observed.stateful_set = None;
+        let now = "2026-11-22T12:00:00Z".parse().unwrap();
+        let plan = plan::next(&resource(spec), &cluster, observed, &settings(), now);
+        let made = certificates::make(&cluster, observed, &plan.certificates, std::time::SystemTime::now()).unwrap();
+        let objects = build::objects(&cluster, &plan, observed, &made).unwrap();
+        let set = objects.into_iter().find(|object| object.kind == Kind::StatefulSet).unwrap().value;
+        observed.stateful_set = Some(serde_json::from_value(set).unwrap());
+    }
+
+    #[test]
+    fn claims_get_the_size_that_is_put_back() {
+        let spec = |size: &str| format!("{{replicas: 3, storage: {{size: {size}}}}}");
+        let step = |size: &str, observed: &Observed| decide(&cluster(&spec(size)), observed).step;
+        let mut observed = observed("2Gi", &THREE);
+        make_anew(&spec("1Gi"), &mut observed);
+        assert!(matches!(step("1Gi", &observed), Step::Await(_)));
+        assert_eq!(step("2Gi", &observed), Step::Retemplate);
+        make_anew(&spec("2Gi"), &mut observed);
+        assert_eq!(step("2Gi", &observed), Step::None);
+        assert_eq!(step("3Gi", &observed), Step::None, "volumes grow under the StatefulSet that they have");
+    }
+
+    #[test]
+    fn a_template_for_whose_claims_there_is_no_volume_gets_the_size_that_is_asked_for_now() {
+        let mut observed = observed("1Gi", &THREE);
+        observed.view = None;
+        claim(&mut observed, 2, "1Gi", false);
+        observed.claims.get_mut(&2).unwrap().status = None;
+        for (size, complaint, step) in
+            [("2Gi", false, Step::None), ("1Gi", true, Step::None), ("2Gi", true, Step::Retemplate)]
+        {
+            observed.claim_events.insert(2, Said { message: String::new(), complaint });
+            let cluster = cluster(&format!("{{replicas: 3, storage: {{size: {size}}}}}"));
+            assert_eq!(decide(&cluster, &observed).step, step, "{size} {complaint}");
+        }
+    }
+
     #[test]
     fn the_stateful_set_is_made_anew_once_where_volumes_outgrew_a_limit_that_was_lowered() {
         let spec = "{replicas: 3, storage: {size: 1Gi, autoGrow: {limit: 2Gi}}}";
@@ -330,13 +387,7 @@ mod tests {
         let mut observed = observed("1Gi", &THREE);
         (0..3).for_each(|ordinal| claim(&mut observed, ordinal, "4Gi", false));
         assert_eq!(decide(&cluster, &observed).step, Step::Retemplate);
-        observed.stateful_set = None;
-        let now = "2026-11-22T12:00:00Z".parse().unwrap();
-        let plan = plan::next(&resource(spec), &cluster, &observed, &settings(), now);
-        let made = certificates::make(&cluster, &observed, &plan.certificates, std::time::SystemTime::now()).unwrap();
-        let objects = build::objects(&cluster, &plan, &observed, &made).unwrap();
-        let set = objects.into_iter().find(|object| object.kind == Kind::StatefulSet).unwrap().value;
-        observed.stateful_set = Some(serde_json::from_value(set).unwrap());
+        make_anew(spec, &mut observed);
         assert!(matches!(decide(&cluster, &observed).step, Step::Await(_)), "it has volumes of the right size now");
     }
 

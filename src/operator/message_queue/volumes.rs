@@ -131,7 +131,7 @@ fn smaller(wanted: &Size, observed: &Observed, size: impl Fn(&PersistentVolumeCl
     small.map(|(ordinal, _)| *ordinal).collect()
 }
 
-fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
+pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
     quantity::bytes(&claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?.get("storage")?.0)
 }
 

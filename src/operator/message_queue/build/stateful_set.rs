@@ -40,9 +40,7 @@ pub(crate) fn stateful_set(cluster: &Cluster, plan: &Plan) -> StatefulSet {
         selector: selector(cluster),
         service_name: Some(names::nodes_service(&cluster.name)),
         template,
-        volume_claim_templates: Some(
-            plan.kept_claims.clone().unwrap_or_else(|| vec![claim(cluster, &plan.volume_size)]),
-        ),
+        volume_claim_templates: Some(plan.kept_claims.clone().unwrap_or_else(|| vec![claim(cluster, plan)])),
         persistent_volume_claim_retention_policy: Some(retention()),
         update_strategy: Some(StatefulSetUpdateStrategy {
             type_: Some("OnDelete".to_owned()),
@@ -69,18 +67,21 @@ fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     }
 }
 
-fn claim(cluster: &Cluster, size: &str) -> PersistentVolumeClaim {
+fn claim(cluster: &Cluster, plan: &Plan) -> PersistentVolumeClaim {
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(names::labels(cluster)),
+            annotations: plan
+                .shrinks
+                .then(|| BTreeMap::from([(names::SHRINKS_ANNOTATION.to_owned(), "true".to_owned())])),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: cluster.storage.class.clone(),
             resources: Some(VolumeResourceRequirements {
-                requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(size.to_owned()))])),
+                requests: Some(BTreeMap::from([("storage".to_owned(), Quantity(plan.volume_size.clone()))])),
                 ..VolumeResourceRequirements::default()
             }),
             ..PersistentVolumeClaimSpec::default()
