@@ -1,5 +1,7 @@
 //! What goes into the bundle. What cannot be had is named in it, with the reason: a bundle with a gap is worth more than none.
 
+use std::{io, time::Duration};
+
 use ferrymq_admin_api::CallError;
 use ferrymq_api::MessageQueue;
 use k8s_openapi::{
@@ -16,7 +18,10 @@ use kube::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::Entry;
+use super::{
+    Entry,
+    latest::{end_of, keep_latest},
+};
 use crate::mq::{
     access::Access,
     paint::Paint,
@@ -27,16 +32,24 @@ use crate::mq::{
 use crate::told::told;
 
 /// The most bytes of one log.
-const LOG_BYTES: i64 = 4 << 20;
+const LOG_BYTES: usize = 4 << 20;
 
 /// The most events.
-const EVENTS: u32 = 2_000;
+const EVENTS: usize = 2_000;
+
+/// How many events are asked for at a time.
+const PAGE: u32 = 500;
+
+/// The longest that one log, or all events, may take to be read.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Files, and what is missing.
 #[derive(Default)]
 struct Bundle {
     entries: Vec<Entry>,
     missing: Vec<String>,
+    /// Files that have only the latest of what there is.
+    shortened: Vec<String>,
 }
 
 pub(super) async fn gather(access: &Access, cluster: &MessageQueue) -> Vec<Entry> {
@@ -58,8 +71,11 @@ pub(super) async fn gather(access: &Access, cluster: &MessageQueue) -> Vec<Entry
     bundle.kind::<PodDisruptionBudget>(access, &name, "poddisruptionbudgets").await;
     bundle.kind::<PersistentVolumeClaim>(access, &name, "persistentvolumeclaims").await;
     bundle.kind::<Pod>(access, &name, "pods").await;
-    match access.list::<Event>("events", &ListParams::default().limit(EVENTS)).await {
-        Ok(events) => bundle.json("events.json", events.into_iter().map(bare).collect::<Vec<_>>()),
+    match in_time(events(access)).await {
+        Ok((events, left_out)) => {
+            bundle.json("events.json", events.into_iter().map(bare).collect::<Vec<_>>());
+            bundle.leaves_out("events.json", left_out, "events");
+        }
         Err(error) => bundle.lacks("events.json", &error),
     }
     match access.pods(&name).await {
@@ -73,6 +89,36 @@ pub(super) async fn gather(access: &Access, cluster: &MessageQueue) -> Vec<Entry
     bundle.with_index(&name)
 }
 
+/// The latest events of the namespace, and how many others there are.
+async fn events(access: &Access) -> io::Result<(Vec<Event>, usize)> {
+    let api = access.api::<Event>();
+    let mut wanted = ListParams::default().limit(PAGE);
+    let (mut events, mut left_out) = (Vec::<Event>::new(), 0_usize);
+    loop {
+        let page = api.list(&wanted).await.map_err(io::Error::other)?;
+        events.extend(page.items);
+        left_out += keep_latest(&mut events, EVENTS);
+        wanted.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if wanted.continue_token.is_none() {
+            return Ok((events, left_out));
+        }
+    }
+}
+
+/// The end of a pod's log, or of that of its container before, and how many bytes came before it.
+async fn log(access: &Access, pod: &str, previous: bool) -> io::Result<(String, usize)> {
+    let (api, wanted) = (access.api::<Pod>(), LogParams { previous, ..LogParams::default() });
+    let text = api.log_stream(pod, &wanted).await.map_err(io::Error::other)?;
+    end_of(text, LOG_BYTES).await
+}
+
+async fn in_time<T>(reading: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    match tokio::time::timeout(PATIENCE, reading).await {
+        Ok(read) => read,
+        Err(_) => Err(io::Error::other(format!("it was not read within {} s", PATIENCE.as_secs()))),
+    }
+}
+
 impl Bundle {
     fn json(&mut self, path: &str, what: impl Serialize) {
         match serde_json::to_string_pretty(&what) {
@@ -83,6 +129,12 @@ impl Bundle {
 
     fn lacks(&mut self, path: &str, error: &dyn std::error::Error) {
         self.missing.push(format!("{path}: {}", told(error)));
+    }
+
+    fn leaves_out(&mut self, path: &str, count: usize, what: &str) {
+        if count > 0 {
+            self.shortened.push(format!("{path}: {count} earlier {what} are left out"));
+        }
     }
 
     async fn kind<K>(&mut self, access: &Access, cluster: &str, plural: &str)
@@ -100,9 +152,11 @@ impl Bundle {
     /// A pod's log, that of its container before, and what its broker says.
     async fn pod(&mut self, access: &Access, cluster: &str, pod: &str) {
         for (previous, path) in [(false, format!("logs/{pod}.log")), (true, format!("logs/{pod}.previous.log"))] {
-            let wanted = LogParams { limit_bytes: Some(LOG_BYTES), previous, ..LogParams::default() };
-            match access.api::<Pod>().logs(pod, &wanted).await {
-                Ok(text) => self.entries.push(Entry::new(path, text)),
+            match in_time(log(access, pod, previous)).await {
+                Ok((text, left_out)) => {
+                    self.leaves_out(&path, left_out, "bytes");
+                    self.entries.push(Entry::new(path, text));
+                }
                 // Most pods have had one container only.
                 Err(_) if previous => {}
                 Err(error) => self.lacks(&path, &error),
@@ -133,10 +187,9 @@ impl Bundle {
         for entry in &self.entries {
             text.push_str(&format!("{}\n", entry.path));
         }
-        if !self.missing.is_empty() {
-            text.push_str("\nmissing:\n");
-            for missing in &self.missing {
-                text.push_str(&format!("{missing}\n"));
+        for (title, lines) in [("shortened", &self.shortened), ("missing", &self.missing)] {
+            if !lines.is_empty() {
+                text.push_str(&format!("\n{title}:\n{}\n", lines.join("\n")));
             }
         }
         self.entries.insert(0, Entry::new("index.txt", text));
@@ -157,6 +210,15 @@ fn bare<K: Resource>(mut object: K) -> K {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_is_shortened_is_named() {
+        let mut bundle = Bundle::default();
+        bundle.leaves_out("events.json", 0, "events");
+        bundle.leaves_out("logs/orders-0.log", 7, "bytes");
+        let text = bundle.with_index("orders").remove(0).text;
+        assert!(text.ends_with("\nshortened:\nlogs/orders-0.log: 7 earlier bytes are left out\n"), "{text}");
+    }
 
     #[test]
     fn what_is_missing_is_named_with_its_reason() {

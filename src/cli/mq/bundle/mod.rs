@@ -4,6 +4,7 @@
 
 mod archive;
 mod gather;
+mod latest;
 mod strike;
 
 use std::path::{Path, PathBuf};
