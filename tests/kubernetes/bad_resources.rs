@@ -3,7 +3,7 @@
 use ferrymq_api::{MessageQueue, Topic};
 
 use crate::traffic::Traffic;
-use crate::world::{READY, TOPIC, World};
+use crate::world::{NO_REGISTRY, READY, TOPIC, World};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]
@@ -65,8 +65,9 @@ async fn what_only_the_operator_can_see_is_a_condition_with_a_sentence() {
     world.apply(&topic("too-many", "{cluster: orders, mirrors: 5}"));
     unhappy::<Topic>(&world, "too-many", "MirrorsWouldNotFit", "5").await;
 
-    world.apply(&named("no-image", "{replicas: 1, image: 'registry.invalid/nothing:1', storage: {size: 1Gi}}"));
-    unhappy::<MessageQueue>(&world, "no-image", "ImageUnavailable", "registry.invalid/nothing:1").await;
+    let image = format!("{NO_REGISTRY}/nothing:1");
+    world.apply(&named("no-image", &format!("{{replicas: 1, image: '{image}', storage: {{size: 1Gi}}}}")));
+    unhappy::<MessageQueue>(&world, "no-image", "ImageUnavailable", &image).await;
 
     world.apply(&named("no-class", "{replicas: 1, storage: {size: 1Gi, storageClassName: nothing}}"));
     unhappy::<MessageQueue>(&world, "no-class", "VolumeNotBound", "data-no-class-0").await;

@@ -9,7 +9,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
 
 use crate::traffic::Traffic;
-use crate::world::{PODS, READY, TOPIC, World, until};
+use crate::world::{NO_REGISTRY, PODS, READY, TOPIC, World, until};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]
@@ -77,7 +77,7 @@ async fn a_roll_to_what_does_not_run_stops_at_the_first_broker_and_goes_back() {
     traffic.disturb(&PODS);
     let good = world.pod("orders-0").await.spec.and_then(|spec| spec.containers.into_iter().next()?.image);
     let good = good.expect("a broker has an image");
-    patch(&world, r#"{"image": "ferrymq.local/ferrymq:never-made"}"#);
+    patch(&world, &format!(r#"{{"image": "{NO_REGISTRY}/ferrymq:never-made"}}"#));
     let said = world.condition::<MessageQueue>("orders", "Stalled", ("True", "ImageUnavailable"), READY).await;
     println!("said: {said}");
     let first = plan(&world).await.restarts.len();

@@ -343,6 +343,9 @@ const STARTED_AGAIN: Duration = Duration::from_secs(330);
 /// Brokers look every five seconds whether leaders are where they belong.
 const STEADY: Duration = Duration::from_secs(7);
 
+/// A registry that refuses at once. A name that nobody resolves costs each attempt most of a minute where DNS is silent.
+pub(crate) const NO_REGISTRY: &str = "127.0.0.1:1";
+
 /// The pods of the brokers of `orders`.
 pub(crate) const PODS: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
 
