@@ -51,11 +51,11 @@ async fn a_backup_is_restored_to_see_whether_it_can_be() {
     println!("said: {message}");
     assert!(message.contains(&name) && message.contains("damaged"), "{message}");
     let refused = ("False", "NotRestorable");
-    let told = world.condition::<MessageQueue>("orders", "RestoreVerified", refused, READY).await;
+    let told = world.prompted(world.condition::<MessageQueue>("orders", "RestoreVerified", refused, READY)).await;
     assert!(told.contains(&name), "{told}");
     flip_a_bit(&file);
     verify(&world, "thrice", ("True", "Verified")).await;
-    world.condition::<MessageQueue>("orders", "RestoreVerified", ("True", "Verified"), READY).await;
+    world.prompted(world.condition::<MessageQueue>("orders", "RestoreVerified", ("True", "Verified"), READY)).await;
 
     traffic.stop_publishing().await;
     traffic.consume("later", "orders-1");

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::fmt::Debug;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use ferrymq_api::{Backup, MessageQueue, Topic, User};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Namespace, PersistentVolumeClaim, Pod, Secret};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
+use k8s_openapi::jiff::Timestamp;
 use kube::api::PostParams;
 use kube::{Api, Client, Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
@@ -223,6 +225,19 @@ impl World {
 }
 
 impl World {
+    /// Waits for something while the operator is made to look at the cluster `orders` again and again: by itself it looks at
+    /// one that is ready every ten seconds. Only for what the story has seen it notice by itself before.
+    pub(crate) async fn prompted<T>(&self, wait: impl Future<Output = T>) -> T {
+        let mut wait = pin!(wait);
+        loop {
+            if let Ok(answer) = tokio::time::timeout(PROMPT_EVERY, wait.as_mut()).await {
+                return answer;
+            }
+            let touch = format!("example.com/touch={}", Timestamp::now().as_millisecond());
+            self.kubectl(&["annotate", "--overwrite", "pod/orders-0", &touch]);
+        }
+    }
+
     /// Waits until the namespaces of earlier stories are gone: as long as they go, the operator has work with them.
     pub(crate) async fn alone(&self) {
         let namespaces = Api::<Namespace>::all(self.client.clone());
@@ -339,6 +354,9 @@ pub(crate) async fn until<T>(what: &str, within: Duration, mut ask: impl AsyncFn
 
 /// How long Kubernetes may wait with a container that was killed again and again (five minutes), and some time to start.
 const STARTED_AGAIN: Duration = Duration::from_secs(330);
+
+/// How often the operator is made to look, where a story does not wait until it does so by itself.
+const PROMPT_EVERY: Duration = Duration::from_secs(1);
 
 /// Brokers look every five seconds whether leaders are where they belong.
 const STEADY: Duration = Duration::from_secs(7);

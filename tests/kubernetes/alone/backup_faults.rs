@@ -15,6 +15,9 @@ use crate::world::{PODS, READY, World, until};
 /// The longest that a publisher may wait for a confirm while only the store is in trouble, on a busy machine.
 const ORDINARY: Duration = Duration::from_secs(4);
 
+/// How long a trouble lasts at least: who waited for the store would wait for longer than is ordinary.
+const LASTS: Duration = ORDINARY.saturating_add(Duration::from_secs(1));
+
 /// Megabytes of the store.
 const ROOM: u32 = 256;
 
@@ -41,21 +44,21 @@ async fn whatever_the_store_does_no_client_waits_and_nothing_wrong_is_restored()
     traffic.consume("work", "orders-2");
     traffic.flowing(300, READY).await;
 
-    for (name, fault, said) in ANSWERS {
-        let trouble = Trouble::begin(&world, name);
+    for (number, (name, fault, said)) in ANSWERS.into_iter().enumerate() {
+        let trouble = Trouble::begin(&world, name, if number == 0 { Looks::ByItself } else { Looks::Prompted });
         store.throw(fault);
         trouble.told(&traffic, said).await;
         store.throw(Fault::None);
         trouble.over(&traffic).await;
     }
 
-    let trouble = Trouble::begin(&world, "killed");
+    let trouble = Trouble::begin(&world, "killed", Looks::Prompted);
     store.store.stop();
     trouble.told(&traffic, "cannot").await;
     store.store.start_again();
     trouble.over(&traffic).await;
 
-    let trouble = Trouble::begin(&world, "full");
+    let trouble = Trouble::begin(&world, "full", Looks::ByItself);
     let filled = store.store.fill().await;
     trouble.told(&traffic, "cannot write").await;
     drop(filled);
@@ -125,32 +128,49 @@ async fn whatever_the_store_does_no_client_waits_and_nothing_wrong_is_restored()
     println!("measured: faults of the store, and a restore: {report}");
 }
 
+/// When the operator looks how it is with the archive. That it does so by itself is the same whatever the store says.
+enum Looks {
+    ByItself,
+    Prompted,
+}
+
 /// The store is in trouble, and a backup is to be made.
 struct Trouble<'a> {
     world: &'a World,
     name: &'static str,
+    looks: Looks,
     since: Instant,
 }
 
 impl<'a> Trouble<'a> {
-    fn begin(world: &'a World, name: &'static str) -> Self {
+    fn begin(world: &'a World, name: &'static str, looks: Looks) -> Self {
         world.apply(&backup(name));
-        Self { world, name, since: Instant::now() }
+        Self { world, name, looks, since: Instant::now() }
+    }
+
+    /// Waits for something that the operator says of the cluster.
+    async fn seen<T>(&self, wait: impl Future<Output = T>) -> T {
+        match self.looks {
+            Looks::ByItself => wait.await,
+            Looks::Prompted => self.world.prompted(wait).await,
+        }
     }
 
     /// Waits until it is told, with what the store says of it.
     async fn told(&self, traffic: &Traffic, says: &str) {
-        let why = unreachable(self.world).await;
+        let why = self.seen(unreachable(self.world)).await;
         println!("said: {why}");
         assert!(why.contains(says), "{why}");
         println!("measured: store {}: told after {:.1} s", self.name, self.since.elapsed().as_secs_f64());
         traffic.flowing(100, READY).await;
+        // How long it lasts is the fault that is thrown here.
+        tokio::time::sleep_until((self.since + LASTS).into()).await;
     }
 
     /// It is over: waits until all goes on by itself, and the backup is there.
     async fn over(self, traffic: &Traffic) {
         let over = Instant::now();
-        reached(self.world).await;
+        self.seen(reached(self.world)).await;
         let again = over.elapsed();
         self.world.wait_condition(&format!("backup/{}", self.name), "Complete", BACKED_UP);
         let (name, again, made) = (self.name, again.as_secs_f64(), over.elapsed().as_secs_f64());
