@@ -6,7 +6,7 @@ use ferrymq_api::{Backup, MessageQueue};
 
 use crate::metrics::samples;
 use crate::store::{SECRET, STORED};
-use crate::traffic::{Traffic, connect};
+use crate::traffic::{Traffic, messages_at};
 use crate::world::{READY, World, until};
 
 /// How long what was confirmed may take to be in the archive, on a busy machine.
@@ -147,9 +147,5 @@ pub(crate) async fn counts(world: &World) -> (u64, u64) {
 
 /// How many are in one queue.
 pub(crate) async fn count(world: &World, queue: &str) -> u64 {
-    let brokers = world.brokers().await;
-    let link = until("a broker to take a connection", READY, async || connect(&brokers[0].uri).await).await;
-    let options = lapin::options::QueueDeclareOptions { passive: true, ..Default::default() };
-    let declared = link.channel.queue_declare(queue.into(), options, Default::default()).await;
-    declared.expect("the queue is there").message_count().into()
+    messages_at(world, 0, queue).await.expect("the queue is there").into()
 }

@@ -71,7 +71,9 @@ async fn a_volume_claim_that_a_user_deletes_is_said_and_the_command_that_is_told
     let traffic = loaded(&world).await;
     let uid = world.pod("orders-1").await.uid().expect("a pod has a uid");
     world.kubectl(&["delete", "pvc/data-orders-1", "--wait=false"]);
-    let said = world.condition::<MessageQueue>("orders", "StorageReady", ("False", "VolumeGoing"), READY).await;
+    // While the others are not known to have all that it has, the advice is to wait.
+    let going = ("False", "VolumeGoing");
+    let said = world.condition_saying::<MessageQueue>("orders", "StorageReady", going, "kubectl ", READY).await;
     println!("said: {said}");
     // Its broker runs on, and nobody is kept waiting.
     world.condition::<MessageQueue>("orders", "Ready", ("True", "AllServing"), READY).await;
@@ -106,9 +108,9 @@ async fn a_broker_that_does_not_stop_is_said_and_bounded() {
     std::mem::forget(faults::pause(&pod));
     let since = Instant::now();
     world.kubectl(&["delete", "pod", "orders-1", "--wait=false"]);
-    let said = world.condition::<MessageQueue>("orders", "Ready", ("False", "ReplicasBehind"), READY).await;
+    let behind = ("False", "ReplicasBehind");
+    let said = world.condition_saying::<MessageQueue>("orders", "Ready", behind, "orders-1", READY).await;
     println!("said: {said}");
-    assert!(said.contains("orders-1"), "{said}");
     traffic.flowing(100, READY).await;
     world.replaced("orders-1", &uid, MADE_AGAIN).await;
     println!("measured: a broker that does not stop is replaced after {:.1} s", since.elapsed().as_secs_f64());

@@ -46,7 +46,7 @@ async fn metrics_say_what_clients_did_and_how_the_cluster_is() {
         (sum("ferrymq_shards_unavailable").await == 0.0 && sum("ferrymq_catalogue_leader").await == 1.0).then_some(())
     };
     until("every shard and the catalogue have a leader", READY, all_led).await;
-    assert_eq!(sum("ferrymq_serving").await, 3.0);
+    until("all brokers to serve", READY, async || (sum("ferrymq_serving").await == 3.0).then_some(())).await;
 
     let namespace = &world.namespace;
     let of_cluster = format!("namespace=\"{namespace}\",messagequeue=\"orders\"");

@@ -11,8 +11,8 @@ use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::Value;
 
-use crate::command::settle;
-use crate::world::{READY, TOPIC, World};
+use crate::command::{settle, try_kubectl};
+use crate::world::{READY, TOPIC, World, until};
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]
@@ -23,13 +23,20 @@ async fn a_person_sees_a_cluster_empties_a_broker_and_sends_a_bundle_without_sec
     world.healthy().await;
     let plugin = Plugin::new(&world);
 
-    let seen = plugin.run(&["status", "orders"]).expect("it is shown");
+    let at_rest = |seen: &String| seen.contains("3 of 3 brokers serve") && seen.contains("there is nothing to do");
+    let seen = until("a cluster to be shown with nothing to do", READY, async || {
+        Some(plugin.run(&["status", "orders"]).expect("it is shown")).filter(at_rest)
+    })
+    .await;
     println!("said:\n{seen}");
-    assert!(seen.contains("3 of 3 brokers serve") && seen.contains("there is nothing to do"), "{seen}");
     assert!(!seen.contains('\x1b'), "no colours where no terminal is");
-    let json: Value = serde_json::from_str(&plugin.run(&["status", "orders", "-o", "json"]).expect("it is shown"))
-        .expect("it is JSON");
-    assert_eq!((json["next"]["who"].as_str(), json["brokers"].as_array().map(Vec::len)), (Some("nobody"), Some(3)));
+    let json = until("nobody to be next", READY, async || {
+        let shown = plugin.run(&["status", "orders", "-o", "json"]).expect("it is shown");
+        let json: Value = serde_json::from_str(&shown).expect("it is JSON");
+        (json["next"]["who"].as_str() == Some("nobody")).then_some(json)
+    })
+    .await;
+    assert_eq!(json["brokers"].as_array().map(Vec::len), Some(3));
     assert!(plugin.run(&["topics", "orders"]).expect("they are shown").contains("work"));
     let unknown = plugin.run(&["status", "nothing"]).expect_err("there is none");
     assert!(unknown.contains("there is no MessageQueue nothing"), "{unknown}");
@@ -65,18 +72,31 @@ async fn what_the_plugin_does_not_show_other_commands_do() {
     world.wait_ready("topic/jobs", READY);
     world.healthy().await;
     let plugin = Plugin::new(&world);
-    assert!(world.kubectl(&["events", "--for", "messagequeue/orders"]).contains("ClusterFormed"));
-    assert!(world.kubectl(&["events", "--for", "topic/jobs"]).contains("TopicDeclared"));
-    assert!(world.kubectl(&["describe", "messagequeue/orders"]).contains("NothingInTheWay"));
+    shows(&world, &["events", "--for", "messagequeue/orders"], "ClusterFormed").await;
+    shows(&world, &["events", "--for", "topic/jobs"], "TopicDeclared").await;
+    shows(&world, &["describe", "messagequeue/orders"], "NothingInTheWay").await;
     for (command, there) in [("cluster", "catalogue"), ("node", "Serving"), ("safe-to-stop", "yes"), ("topics", "jobs")]
     {
-        let said = world.kubectl(&["exec", "orders-0", "--", "/ferrymq", "ctl", command]);
-        assert!(said.contains(there), "ctl {command}: {said}");
+        shows(&world, &["exec", "orders-0", "--", "/ferrymq", "ctl", command], there).await;
     }
     let reasons = "jsonpath={range .status.conditions[*]}{.type}={.status} {.reason}: {.message}{\"\\n\"}{end}";
-    assert!(world.kubectl(&["get", "mq", "orders", "-o", reasons]).contains("Ready=True AllServing"));
+    shows(&world, &["get", "mq", "orders", "-o", reasons], "Ready=True AllServing").await;
     assert!(world.kubectl(&["get", "mq", "orders", "-o", "jsonpath={.status.formation.mirrors}"]).contains('3'));
     assert!(plugin.run(&["follow", "orders"]).expect("there is nothing to do").contains("there is nothing to do"));
+}
+
+/// Waits until kubectl succeeds and prints these words: on a busy machine a cluster may be without leaders for a while.
+async fn shows(world: &World, arguments: &[&str], words: &str) {
+    let arguments = [&["--namespace", &world.namespace], arguments].concat();
+    until(&format!("kubectl {} to show {words}", arguments.join(" ")), READY, async || {
+        let shown = try_kubectl(&arguments);
+        if shown.as_ref().is_ok_and(|shown| shown.contains(words)) {
+            return Some(());
+        }
+        println!("not yet: {shown:?}");
+        None
+    })
+    .await;
 }
 
 fn paused(world: &World, paused: bool) {

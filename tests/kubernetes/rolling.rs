@@ -83,8 +83,9 @@ async fn a_roll_to_what_does_not_run_stops_at_the_first_broker_and_goes_back() {
     let first = plan(&world).await.restarts.len();
     assert_eq!(first, 2, "the first broker was replaced, and no other one is");
     traffic.flowing(300, READY).await;
-    let serving = world.cluster().await.status.map(|status| status.ready_replicas);
-    assert_eq!(serving, Some(2));
+    let two_serve = async || world.cluster().await.status.filter(|status| status.ready_replicas == 2);
+    until("the two others to serve", READY, two_serve).await;
+    assert_eq!(plan(&world).await.restarts.len(), 2, "they still are what they were");
 
     let since = Instant::now();
     patch(&world, &format!(r#"{{"image": "{good}"}}"#));

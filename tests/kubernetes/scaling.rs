@@ -49,7 +49,7 @@ async fn a_cluster_is_scaled_up_and_down_under_load_and_to_zero_and_back() {
     traffic.find_brokers(&world).await;
     traffic.whole();
     assert_eq!(world.pods().await.len(), 3);
-    assert!(shares(&world).await.is_some_and(|shares| spread(&shares, 3)));
+    until("the three to hold all shards", READY, async || shares(&world).await.filter(|it| spread(it, 3))).await;
     told("5 to 3 brokers", &traffic, since);
 
     // Each queue has three mirrors.

@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use ferrymq_api::Topic;
-use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
-use lapin::types::FieldTable;
+use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
 use lapin::{BasicProperties, Confirmation};
 
 use crate::command::kubectl;
-use crate::traffic::{Traffic, connect};
+use crate::traffic::{Traffic, connect, messages_at};
 use crate::world::{READY, TOPIC, World, until};
 
 /// How long the end of a namespace with everything in it may take.
@@ -152,16 +151,5 @@ async fn publish(world: &World, key: &str, count: usize) {
 
 /// How many messages wait in a queue; none where there is no such queue.
 async fn messages_in(world: &World, queue: &str) -> Option<u32> {
-    let link = until("a broker to answer", READY, async || connect(&world.brokers().await[1].uri).await).await;
-    let options = QueueDeclareOptions::default().passive();
-    let declared = link.channel.queue_declare(queue.into(), options, FieldTable::default()).await;
-    let count = match declared {
-        Ok(queue) => Some(queue.message_count()),
-        Err(error) => {
-            assert!(error.to_string().contains("NOT"), "only that it is not there: {error}");
-            None
-        }
-    };
-    link.close().await;
-    count
+    messages_at(world, 1, queue).await
 }

@@ -24,7 +24,7 @@ async fn a_broker_without_its_volume_is_refilled_and_then_carries_the_rest() {
     traffic.flowing(500, READY).await;
     traffic.disturb(&PODS);
 
-    let number = number_of(&world, &lost).await.expect("a broker has a number");
+    let number = until("the broker to have a number", READY, async || number_of(&world, &lost).await).await;
     let since = Instant::now();
     world.lose_volume(&lost).await;
     // Without its data it is somebody else.

@@ -212,13 +212,30 @@ impl World {
     where
         K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Conditions + Clone + Debug + DeserializeOwned,
     {
+        self.condition_saying::<K>(name, kind, expected, "", within).await
+    }
+
+    /// The same, until its sentence has these words: on a busy machine the same reason may have another cause for a while.
+    pub(crate) async fn condition_saying<K>(
+        &self,
+        name: &str,
+        kind: &str,
+        expected: (&str, &str),
+        words: &str,
+        within: Duration,
+    ) -> String
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Conditions + Clone + Debug + DeserializeOwned,
+    {
         let (status, reason) = expected;
-        until(&format!("{name}: {kind} {status} because of {reason}"), within, async || {
+        let what = format!("{name}: {kind} {status} because of {reason} {words}");
+        until(what.trim_end(), within, async || {
             let resource = self.api::<K>().get(name).await.ok()?;
             let found = resource.conditions().iter().find(|condition| condition.type_ == kind)?;
             // What was said of an earlier spec is said of nothing now.
             let current = found.observed_generation >= resource.meta().generation;
-            (current && found.status == status && found.reason == reason).then(|| found.message.clone())
+            let is_expected = found.status == status && found.reason == reason && found.message.contains(words);
+            (current && is_expected).then(|| found.message.clone())
         })
         .await
     }

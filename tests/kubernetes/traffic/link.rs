@@ -3,9 +3,11 @@
 use std::sync::RwLock;
 use std::time::Duration;
 
+use lapin::options::QueueDeclareOptions;
+use lapin::types::FieldTable;
 use lapin::{Channel, Connection, ConnectionProperties};
 
-use crate::world::Broker;
+use crate::world::{Broker, READY, World, until};
 
 /// How long a client tries one broker before it takes the next.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -41,6 +43,26 @@ pub(crate) async fn connect(uri: &str) -> Option<Link> {
         Ok::<_, lapin::Error>(Link { channel, connection })
     };
     tokio::time::timeout(PATIENCE, connecting).await.ok()?.ok()
+}
+
+/// How many messages wait in a queue, as the broker of this ordinal says once the queue has a leader; none where there is no
+/// such queue.
+pub(crate) async fn messages_at(world: &World, ordinal: usize, queue: &str) -> Option<u32> {
+    until(&format!("queue {queue} to be counted"), READY, async || {
+        let link = connect(&world.brokers().await[ordinal].uri).await?;
+        let options = QueueDeclareOptions::default().passive();
+        let declared = link.channel.queue_declare(queue.into(), options, FieldTable::default()).await;
+        link.close().await;
+        match declared {
+            Ok(there) => Some(Some(there.message_count())),
+            Err(error) if error.to_string().contains("NOT") => Some(None),
+            Err(error) => {
+                println!("queue {queue} is not counted yet: {error}");
+                None
+            }
+        }
+    })
+    .await
 }
 
 /// The brokers in turn, beginning with one.

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub(crate) use history::{History, Report};
-pub(crate) use link::{Link, connect};
+pub(crate) use link::{Link, connect, messages_at};
 pub(crate) use rounds::{Kind, Rounds};
 
 use crate::world::{Broker, World, until};
