@@ -144,11 +144,14 @@ pub(crate) fn read(namespace: &str, name: &str, context: &Context) -> (ClusterSt
     (state, Some(cluster))
 }
 
-/// Whether brokers may serve under a resource that has recorded no cluster: some do, or it has pods and is kept from finding theirs.
+/// Whether brokers may serve under a resource that has recorded no cluster: nobody has looked yet, some do, or it has pods and is
+/// kept from finding theirs.
 fn may_have_brokers(status: &MessageQueueStatus) -> bool {
     let obstacles = [Reason::NameTaken, Reason::ForeignCluster, Reason::Invalid];
     let ready = status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str());
-    let is_kept = ready.is_some_and(|ready| obstacles.iter().any(|reason| ready.reason == reason.as_str()));
+    // The API server gives a resource that was just made a status, and no conditions.
+    let Some(ready) = ready else { return true };
+    let is_kept = obstacles.iter().any(|reason| ready.reason == reason.as_str());
     status.ready_replicas > 0 || (status.replicas > 0 && is_kept)
 }
 

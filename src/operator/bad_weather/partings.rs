@@ -85,6 +85,8 @@ async fn a_user_that_was_deleted_is_not_let_go_while_its_cluster_comes_back_on_i
 async fn a_user_that_was_deleted_waits_for_brokers_that_were_never_found_unless_there_are_none_or_its_namespace_goes() {
     for (has_pod, namespace_goes, waits) in [(true, false, true), (false, false, false), (true, true, false)] {
         let server = ApiServer::new(Weather::Fine);
+        // What the API server gives a resource that was just made.
+        server.keep_formed(|cluster| cluster["status"] = json!({"observedGeneration": -1}));
         let left = |version: &str, kind: &str, name: &str| json!({"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "shop", "uid": name}});
         server.keep("/apis/apps/v1/namespaces/shop/statefulsets/orders", left("apps/v1", "StatefulSet", "orders"));
         if has_pod {
