@@ -256,18 +256,26 @@ pub(crate) fn where_none_serves(observed: &Observed) -> Option<u32> {
 /// Who is to be replaced as no machine has taken it for long: it runs nowhere, and only another pod asks for other machines. A
 /// machine may yet take it as it is, so it gets only what another broker serves with, or what no other one tries.
 pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> {
-    let is_long = |since: Timestamp| now.duration_since(since) > COMES_BACK_WITHIN;
-    let waits =
-        |pod: &Pod| pod.metadata.deletion_timestamp.is_none() && machines::unplaced_since(pod).is_some_and(is_long);
+    let waits_since = |ordinal: u32| {
+        let pod = observed.pods.get(&ordinal).filter(|pod| pod.metadata.deletion_timestamp.is_none());
+        pod.and_then(machines::unplaced_since)
+    };
+    let is_long =
+        |ordinal: u32| waits_since(ordinal).is_some_and(|since| now.duration_since(since) > COMES_BACK_WITHIN);
     // No pod is placed whose volume went with its machine, whatever it is made of.
     let is_lost = |ordinal: u32| observed.lost_volumes.contains_key(&ordinal);
-    let is_helped = |ordinal: &u32| {
-        observed.pods.get(ordinal).is_some_and(waits) && !is_lost(*ordinal) && !takes_data_along(observed, *ordinal)
-    };
-    let runs = current(observed).any(|(other, _)| serves_clients(observed, other));
+    let mut helped = outdated(observed.stateful_set.as_ref(), &observed.pods);
+    helped.retain(|it| waits_since(*it).is_some() && !is_lost(*it) && !takes_data_along(observed, *it));
+    let first = helped.iter().copied().find(|ordinal| is_long(*ordinal));
+    if current(observed).any(|(other, _)| serves_clients(observed, other)) {
+        return first;
+    }
     let is_tried = current(observed).any(|(other, _)| !is_lost(other)) || trial::is_one_made_anew(observed);
-    let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
-    outdated.into_iter().find(is_helped).filter(|_| runs || !is_tried)
+    // Who has tried an earlier spec tries this one too: else two would have what no broker has served with.
+    let made_of = |ordinal: u32| observed.pods.get(&ordinal).and_then(revision_of);
+    let serving = || observed.pods.keys().copied().filter(|other| serves_clients(observed, *other));
+    let has_tried = |ordinal: &u32| serving().all(|other| made_of(other) != made_of(*ordinal));
+    helped.into_iter().find(has_tried).or(first).filter(|ordinal| is_long(*ordinal) && !is_tried)
 }
 
 /// In the order in which they are restarted: zone by zone, so that what is new shows in one of them before it is in the

@@ -64,3 +64,12 @@ fn no_second_pod_that_waits_for_a_machine_gets_what_has_not_been_seen_to_run() {
     observed.pods.get_mut(&0).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(LONG_AGO)).unwrap();
     assert_eq!(decided(&observed), Restart::Replace(4));
 }
+
+#[test]
+fn a_pod_that_waits_for_a_machine_with_an_earlier_try_is_the_one_to_try_the_next_spec() {
+    let mut observed = two_unplaced(LONG_AGO);
+    observed.pods.insert(4, unplaced("bad", "2026-11-22T11:55:00Z"));
+    assert!(matches!(decided(&observed), Restart::Wait(_)), "neither would come back as it was");
+    observed.pods.insert(4, unplaced("bad", LONG_AGO));
+    assert_eq!(decided(&observed), Restart::Replace(4));
+}
