@@ -11,6 +11,9 @@ use crate::message_queue::{
 /// The image to go back to, in the place of the one that pods are made of now. With `is_given_up` nobody asks for that any more.
 pub(super) fn way_back<'a>(before: &'a Recipe, is_given_up: bool, observed: &Observed) -> Option<&'a str> {
     let served = before.served.as_ref().and_then(|served| recipe::image(&served.template));
+    // That is as of the last reconcile that wrote: in a cluster that was paused, all brokers may have gone on since.
+    let has_served = before.image().is_some_and(|image| is_in_use(image, observed));
+    let served = served.filter(|image| !has_served || is_in_use(image, observed));
     // Once the last broker has left an image, the cluster may have a level that it does not know.
     let unnamed = before.unnamed_image.as_deref().filter(|image| served == Some(*image) || is_in_use(image, observed));
     unnamed.or(served.filter(|_| is_given_up))

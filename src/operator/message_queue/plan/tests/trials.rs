@@ -232,16 +232,21 @@ fn what_a_broker_serves_with_is_what_pods_are_made_of_from_then_on() {
 
 const NEWER: &str = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
 
+/// Brokers of these revisions serve: `new` with ferrymq:2, others with ferrymq:1.
+fn with_images(observed: &mut Observed, revisions: [&str; 3]) {
+    with_pods(observed, revisions, None);
+    for (pod, revision) in observed.pods.values_mut().zip(revisions) {
+        let image = if revision == "new" { "ferrymq:2" } else { "ferrymq:1" };
+        pod.spec = serde_json::from_value(json!({"containers": [{"name": "broker", "image": image}]})).unwrap();
+    }
+}
+
 /// `NEWER` is rolled out over ferrymq:1, which no spec named; brokers of these revisions serve.
 fn on_the_way_to_newer(revisions: [&str; 3]) -> Observed {
     let mut observed = written_by(THREE, "ferrymq:1");
     with_pods(&mut observed, ["new", "new", "new"], None);
     carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
-    with_pods(&mut observed, revisions, None);
-    for (pod, revision) in observed.pods.values_mut().zip(revisions) {
-        let image = if revision == "new" { "ferrymq:2" } else { "ferrymq:1" };
-        pod.spec = serde_json::from_value(json!({"containers": [{"name": "broker", "image": image}]})).unwrap();
-    }
+    with_images(&mut observed, revisions);
     carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
     observed
 }
@@ -267,6 +272,16 @@ fn brokers_do_not_go_back_to_an_image_that_the_last_one_has_left() {
     leaving.pods.get_mut(&0).unwrap().metadata.deletion_timestamp = since;
     for observed in [done, leaving] {
         assert_eq!(next_of(THREE, &observed, "ferrymq:1").image, "ferrymq:2", "the level may have risen");
+    }
+}
+
+#[test]
+fn brokers_do_not_go_back_to_an_image_that_all_have_left_while_nothing_was_written() {
+    let mut observed = on_the_way_to_newer(["old", "old", "old"]);
+    // The cluster is paused, and somebody deletes the pods.
+    with_images(&mut observed, ["new", "new", "new"]);
+    for brought in ["ferrymq:1", "ferrymq:2"] {
+        assert_eq!(next_of(THREE, &observed, brought).image, "ferrymq:2", "{brought}: the level may have risen");
     }
 }
 
