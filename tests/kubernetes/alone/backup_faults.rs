@@ -80,9 +80,8 @@ async fn whatever_the_store_does_no_client_waits_and_nothing_wrong_is_restored()
     traffic.disturb(&PODS);
     let leader = world.pod("orders-1").await;
     faults::kill_processes(std::slice::from_ref(&leader));
-    let why = unreachable(&world).await;
+    let why = unreachable(&world, "damaged").await;
     println!("said: {why}");
-    assert!(why.contains("damaged"), "{why}");
     store.throw(Fault::None);
     world.restarted(&[leader]).await;
     world.healthy().await;
@@ -158,9 +157,8 @@ impl<'a> Trouble<'a> {
 
     /// Waits until it is told, with what the store says of it.
     async fn told(&self, traffic: &Traffic, says: &str) {
-        let why = self.seen(unreachable(self.world)).await;
+        let why = self.seen(unreachable(self.world, says)).await;
         println!("said: {why}");
-        assert!(why.contains(says), "{why}");
         println!("measured: store {}: told after {:.1} s", self.name, self.since.elapsed().as_secs_f64());
         traffic.flowing(100, READY).await;
         // How long it lasts is the fault that is thrown here.
@@ -188,9 +186,10 @@ fn ordinary(traffic: &Traffic, name: &str, since: Instant) {
     assert!(longest < ORDINARY, "a publisher waited {} ms", longest.as_millis());
 }
 
-async fn unreachable(world: &World) -> String {
+/// A broker tells of the last request that failed: at first that may be one which was under way, or of the trouble before.
+async fn unreachable(world: &World, says: &str) -> String {
     let expected = ("False", "ArchiveUnreachable");
-    world.condition::<MessageQueue>("orders", "ContinuousArchiving", expected, ARCHIVED).await
+    world.condition_saying::<MessageQueue>("orders", "ContinuousArchiving", expected, says, ARCHIVED).await
 }
 
 async fn reached(world: &World) {
