@@ -37,7 +37,7 @@ async fn what_lies_in_git_is_applied_again_and_again_and_changes_nothing() {
     let raised = r#"{"spec":{"replicas":5}}"#;
     world.kubectl(&["patch", "mq/orders", "--type=merge", "-p", raised, "--dry-run=server"]);
     assert_eq!(json!(declared(&world).await), there, "neither did anything");
-    in_namespace(&world, &["diff", "-f", "-"], &files).expect("kubectl diff finds nothing");
+    diffed(&world, &["diff", "-f", "-"], &files).await.expect("kubectl diff finds nothing");
 
     // By fields of one's own, as newer tools apply.
     let owned = ["apply", "--server-side", "--force-conflicts", "--field-manager=git", "-f", "-"];
@@ -46,7 +46,7 @@ async fn what_lies_in_git_is_applied_again_and_again_and_changes_nothing() {
         in_namespace(&world, &owned, &files).expect("it is admitted");
     }
     let diff = ["diff", "--server-side", "--force-conflicts", "--field-manager=git", "-f", "-"];
-    in_namespace(&world, &diff, &files).expect("kubectl diff finds nothing");
+    diffed(&world, &diff, &files).await.expect("kubectl diff finds nothing");
     assert_eq!(self::generations(&world).await, generations, "its spec is the same");
 }
 
@@ -85,6 +85,18 @@ async fn plain_manifests_and_their_overlay_are_admitted() {
 
 fn in_namespace(world: &World, arguments: &[&str], yaml: &str) -> Result<String, String> {
     fed(&[&["--namespace", &world.namespace], arguments].concat(), yaml)
+}
+
+/// What a `kubectl diff` ends with. It reads a resource and then has a dry run made, and takes a status that is written between
+/// the two for a difference: one that it finds counts where nothing was written meanwhile.
+async fn diffed(world: &World, arguments: &[&str], yaml: &str) -> Result<String, String> {
+    let versions = ["get", "mq/orders", "mqt/jobs", "--output=jsonpath={.items[*].metadata.resourceVersion}"];
+    until("a diff during which no status is written", READY, async || {
+        let before = world.kubectl(&versions);
+        let diff = in_namespace(world, arguments, yaml);
+        (diff.is_ok() || world.kubectl(&versions) == before).then_some(diff)
+    })
+    .await
 }
 
 /// What kstatus makes of a resource now.
