@@ -76,6 +76,13 @@ impl Broker {
         self.disk = SimulatedDisk::new(seed);
     }
 
+    /// Its power is not about to fail any more. A disk on which it is to start full stays so: else it could have more on it by
+    /// then than it holds.
+    pub(crate) fn keep_power(&self) {
+        self.disk.mend();
+        self.disk.set_capacity(self.capacity);
+    }
+
     /// Nothing is wrong with its disk from now on.
     pub(crate) fn mend_disk(&mut self) {
         self.disk.mend();
@@ -95,5 +102,25 @@ impl Broker {
             process.go_on();
             process.read_slowly(Duration::ZERO);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use ferrymq_journal::Disk as _;
+
+    use super::*;
+
+    #[test]
+    fn a_disk_that_is_full_stays_so_when_a_loss_of_power_is_called_off() {
+        let mut broker = Broker::new(0, &mut Chance::new(1));
+        broker.disk.create_directory(Path::new("/data")).unwrap();
+        broker.capacity = Some(1000);
+        broker.keep_power();
+        let file = broker.disk.create(Path::new("/data/segment")).unwrap();
+        file.allocate(1000).unwrap();
+        file.allocate(1001).unwrap_err();
     }
 }

@@ -356,7 +356,7 @@ impl World {
             }
             End::Torn(ordinals, before, fault) => {
                 coverage.hit_where(fault, self.torn() > before);
-                ordinals.into_iter().for_each(|ordinal| self.broker(ordinal).disk.mend());
+                ordinals.into_iter().for_each(|ordinal| self.broker(ordinal).keep_power());
             }
             End::Kill(ordinal) => {
                 self.story.tell(format_args!("broker {ordinal} is started again"));
