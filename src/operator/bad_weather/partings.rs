@@ -189,6 +189,28 @@ fn keep_topics(server: &ApiServer, are_deleted: bool) {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_topic_does_not_go_by_a_policy_that_only_a_watch_still_has() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    keep_namespace(&server);
+    let path = "/apis/ferrymq.io/v1alpha1/namespaces/shop/topics/order-created";
+    let mut topic = serde_json::to_value(topic_resource("{cluster: orders, deletionPolicy: Delete}")).unwrap();
+    topic["metadata"]["deletionTimestamp"] = json!("2026-11-22T12:00:00Z");
+    topic["metadata"]["finalizers"] = json!([TOPIC_FINALIZER]);
+    server.keep(path, topic.clone());
+    under(&server, async {
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(server.object(path).unwrap()["metadata"]["finalizers"], json!([TOPIC_FINALIZER]));
+        topic["spec"]["deletionPolicy"] = json!("Retain");
+        server.keep(path, topic);
+        sleep(2 * MINUTE).await;
+    })
+    .await;
+    let finalizers = server.object(path).unwrap()["metadata"]["finalizers"].clone();
+    assert_eq!(finalizers, json!([]), "it waits for a broker that would delete its queues");
+}
+
 fn keep_going_namespace(server: &ApiServer) {
     let metadata = json!({"name": "shop", "deletionTimestamp": "2026-11-22T12:00:00Z"});
     server.keep("/api/v1/namespaces/shop", json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}));

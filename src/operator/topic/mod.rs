@@ -20,6 +20,7 @@ use ferrymq_api::{CheckedTopic, Topic};
 use kube::runtime::controller::Action;
 
 use crate::{
+    cluster_state::Parting,
     context::{Context, Step},
     error::ReconcileError,
     finalizers,
@@ -72,11 +73,20 @@ async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileEr
     let mut named = resource.clone();
     (named.spec.mirrors, named.spec.partitions, named.spec.retention) = (None, 0, None);
     (named.spec.bindings, named.spec.queues) = (Vec::new(), Vec::new());
-    let Ok(topic) = CheckedTopic::check(&named) else {
+    let Ok(mut topic) = CheckedTopic::check(&named) else {
         finalizers::drop(resource, TOPIC_FINALIZER, context).await?;
         return Ok(Step::Done(Action::await_change()));
     };
     let observed: Observed = dereference::for_removal(resource, &topic, context).await?;
+    // Not as the watch has it: while the deletion waited, the policy may have been changed, or the finalizer taken off.
+    let current = match observed.cluster.parting(&topic.cluster) {
+        Parting::Tell => dereference::current(resource, context).await?,
+        Parting::Free | Parting::Wait(_) => Some(resource.clone()),
+    };
+    let Some(resource) = current.as_ref().filter(|it| finalizers::has(*it, TOPIC_FINALIZER)) else {
+        return Ok(Step::Done(Action::await_change()));
+    };
+    topic.deletion_policy = resource.spec.deletion_policy;
     match apply::remove(resource, &topic, &observed, context).await? {
         None => {
             finalizers::drop(resource, TOPIC_FINALIZER, context).await?;
