@@ -32,10 +32,11 @@ pub(crate) fn next(
     let wanted = cluster.replicas;
     let needed = pods_for(members);
     // It has left its cluster, and its pod still runs with the old volume. The last one goes as in any other scale-down.
+    // Where fewer brokers are asked for by now, its place can be that of the one that helps out, which is waited for.
     let left = observed
         .claims
-        .iter()
-        .find(|(ordinal, claim)| **ordinal < wanted.min(needed) && is_emptied(claim) && !members.contains(ordinal));
+        .range(..=wanted)
+        .find(|(ordinal, claim)| **ordinal < needed && is_emptied(claim) && !members.contains(ordinal));
     if let Some((ordinal, claim)) = left {
         let step = if claim.metadata.deletion_timestamp.is_some() && !observed.pods.contains_key(ordinal) {
             Step::None
@@ -298,6 +299,16 @@ mod tests {
         let mut done = observed("1Gi", &four);
         (0..4).for_each(|ordinal| claim(&mut done, ordinal, "1Gi", false));
         assert_eq!(decided(&done), (4, Step::Tell { ordinal: 3, draining: true }));
+    }
+
+    #[test]
+    fn who_has_left_gets_another_volume_where_it_is_to_help_out_by_now() {
+        // Of five brokers the fourth had just left for a smaller volume when three were asked for. The fifth keeps its pod running.
+        let mut left = observed("1Gi", &[THREE.as_slice(), &[(4, 9, false)]].concat());
+        claim(&mut left, 3, "2Gi", true);
+        claim(&mut left, 4, "1Gi", false);
+        left.pods.insert(3, serde_json::from_value(json!({"metadata": {"name": "orders-3"}})).unwrap());
+        assert_eq!(decided(&left), (5, Step::Renew(3)));
     }
 
     #[test]
