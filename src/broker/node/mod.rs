@@ -18,6 +18,7 @@
 //! | `leaders.rs` | who leads what, and what follows when that changes |
 //! | `reach.rs` | with which nodes this one is linked both ways |
 //! | `succession.rs` | to whom leadership goes while this node runs on |
+//! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `membership.rs` | forming a cluster, and joining one |
 //! | `level.rs` | what may be written and said while brokers of two versions run |
@@ -53,6 +54,7 @@ mod deletion;
 mod distant_reads;
 #[cfg(test)]
 mod fixture;
+mod hand_backs;
 mod heal;
 mod held;
 mod inherit;

@@ -1,11 +1,18 @@
 //! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that is to leave a shard, or
 //! that has no working links with a majority.
 
-use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{PoisonError, atomic::Ordering},
+    time::Duration,
+};
 
 use ferrymq_replication::{Group, GroupView, Machine, NodeId};
 
-use super::Inner;
+use super::{
+    Inner,
+    hand_backs::{HandBack, HandBacks},
+};
 use crate::link::{Call, Reply, decode, encode};
 
 /// How long a node may take to say with whom it is linked.
@@ -21,21 +28,27 @@ fn is_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
 
 impl Inner {
     /// Hands leadership to the nodes that are to have it.
-    pub(super) async fn move_leaders(&self) {
+    pub(super) async fn move_leaders(&self, hand_backs: &mut HandBacks) {
         let mut told = Told::new();
         for (shard, record) in self.shard_records() {
             // Until it has begun, the other one may not know whose votes to ask for.
             let Some(replica) = self.replica(shard).filter(|_| record.begun) else { continue };
-            self.move_leader(&*replica.group, Some(record.preferred), &mut told).await;
+            self.move_leader(&*replica.group, Some(record.preferred), &mut told, hand_backs).await;
         }
         if let Some(open) = self.catalogue.get() {
-            self.move_leader(&*open.group, None, &mut told).await;
+            self.move_leader(&*open.group, None, &mut told, hand_backs).await;
         }
     }
 
     /// Hands a group to the preferred node, or to any where no majority is within reach here and can be sent entries. Only to
     /// one that is linked with a majority: another would not be elected, or would hand it on again.
-    async fn move_leader<M: Machine>(&self, group: &Group<M>, preferred: Option<NodeId>, told: &mut Told) {
+    async fn move_leader<M: Machine>(
+        &self,
+        group: &Group<M>,
+        preferred: Option<NodeId>,
+        told: &mut Told,
+        hand_backs: &mut HandBacks,
+    ) {
         let view = group.view();
         // One that is elected and can send no entries never gets as far as `leading`, and its heartbeats keep others from it.
         if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
@@ -45,7 +58,9 @@ impl Inner {
         let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_send_entries(*node)).collect();
         for &to in view.in_sync.iter().chain(&cut_off) {
             let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
-            if to == self.id() || !(is_preferred || is_isolated) {
+            let hand_back = HandBack { shard: group.id(), term: view.leadership.term, to, run: self.run_told_by(to) };
+            let is_handed_back = is_preferred && hand_backs.is_due(hand_back);
+            if to == self.id() || !(is_handed_back || is_isolated) {
                 continue;
             }
             // One of an earlier version does not say with whom it is linked, and gets its own share all the same.
@@ -56,10 +71,16 @@ impl Inner {
                         to,
                         "the links between this broker and most mirrors do not fully work: another one is to lead"
                     );
+                } else {
+                    hand_backs.note(hand_back);
                 }
                 return group.transfer_leadership(to).await;
             }
         }
+    }
+
+    fn run_told_by(&self, node: NodeId) -> Option<u64> {
+        self.runs.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
     /// Hands over a shard that this node is to leave: to the preferred node, or else to another mirror. Where none can take it,
