@@ -631,7 +631,11 @@ impl<M: Machine> Group<M> {
             network::VOTE => {
                 let request = codec::take_vote_request(&mut from).map_err(text)?;
                 self.may_vote_for(&request)?;
+                let asked = request.vote;
                 let response = self.raft.vote(request).await.map_err(|error| error.to_string())?;
+                if !response.vote_granted {
+                    self.log.patience.refused(asked);
+                }
                 Ok(codec::vote_response(&response))
             }
             network::PRE_VOTE => {

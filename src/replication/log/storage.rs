@@ -208,7 +208,7 @@ impl RaftLogStorage<Types> for GroupLog {
         let since = Instant::now();
         self.write_vote(&mut self.index(), *vote, tell)?;
         self.synced(told).await?;
-        self.patience.voted(since.elapsed());
+        self.patience.saved(*vote, since.elapsed());
         Ok(())
     }
 
