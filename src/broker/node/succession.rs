@@ -31,9 +31,13 @@ impl Inner {
     pub(super) async fn move_leaders(&self, hand_backs: &mut HandBacks) {
         let mut told = Told::new();
         for (shard, record) in self.shard_records() {
-            // Until it has begun, the other one may not know whose votes to ask for.
-            let Some(replica) = self.replica(shard).filter(|_| record.begun) else { continue };
-            self.move_leader(&*replica.group, Some(record.preferred), &mut told, hand_backs).await;
+            let Some(replica) = self.replica(shard) else { continue };
+            // Until it has begun, only its first voters know whose votes to ask for: each of them begins it by itself. It never
+            // does begin under a leader that can send no entries, so that one gives way, and any other waits.
+            if record.begun || replica.group.view().voters == record.first_voters {
+                let preferred = record.begun.then_some(record.preferred);
+                self.move_leader(&*replica.group, preferred, &mut told, hand_backs).await;
+            }
         }
         if let Some(open) = self.catalogue.get() {
             self.move_leader(&*open.group, None, &mut told, hand_backs).await;

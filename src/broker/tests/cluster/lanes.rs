@@ -129,6 +129,31 @@ async fn a_leader_without_connections_for_calls_hands_over() {
     in_time(Box::pin(the_others_take_over(Fault::Closed(CALLS)))).await;
 }
 
+/// Twelve shards are made during the fault, and any broker may be the first leader of each.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_leader_of_a_shard_hands_over_where_it_can_send_no_entries() {
+    in_time(async {
+        let network = Faulty::default();
+        let mut cluster = Cluster::unformed(3, SEGMENT_BYTES, Archives::default()).await;
+        cluster.stop(0).await;
+        cluster.start_as(Settings { network: Arc::new(network.clone()), ..cluster.settings(0) }).await;
+        cluster.node(0).form(Formation { default_mirrors: 1, ..cluster.formation() }).await.unwrap();
+        cluster.all_serve().await;
+        cluster.all_healthy().await;
+        let mut client = cluster.client(1).await;
+
+        network.set(Some(Fault::Closed(ENTRIES)));
+        let leads = |ordinal: usize| cluster.node(ordinal).statistics().leads_catalogue;
+        until("another one leads the catalogue", || leads(1) || leads(2)).await;
+        for name in (0..12).map(|number| format!("q{number}")) {
+            client.session.declare_queue(QueueDeclaration { mirrors: Some(3), ..queue(&name) }).await.unwrap();
+            client.publish(&name, "m").await;
+        }
+        client.all_confirmed().await;
+    })
+    .await;
+}
+
 /// The third is stopped, so that nobody can take over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mirror_that_can_be_sent_no_entries_is_not_in_sync() {
