@@ -1,0 +1,167 @@
+//! What other replicas ask of this one: entries, votes, and the pieces of a snapshot.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use ferrymq_journal::DiskFile;
+use ferrymq_wire::{Reader, Write as _};
+use openraft::raft::VoteRequest;
+
+use super::Group;
+use crate::{
+    blocking::blocking,
+    codec, incoming,
+    log::KeptEntry,
+    machine::Machine,
+    network,
+    snapshot::FULL_RETRY,
+    types::{Snapshot, SnapshotMeta, Types, Vote},
+};
+
+impl<M: Machine> Group<M> {
+    /// Answers a request that came from another replica of this group.
+    ///
+    /// # Errors
+    ///
+    /// A sentence: it cannot be read, or this replica has stopped.
+    pub async fn handle(&self, request: Bytes) -> Result<Bytes, String> {
+        let mut from = Reader::new(request);
+        let text = |error: ferrymq_wire::Malformed| error.to_string();
+        match from.u8("request").map_err(text)? {
+            network::APPEND => {
+                let request = codec::take_append(&mut from).map_err(text)?;
+                let response = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+                Ok(codec::append_response(&response))
+            }
+            network::VOTE => {
+                let request = codec::take_vote_request(&mut from).map_err(text)?;
+                self.may_vote_for(&request)?;
+                let asked = request.vote;
+                let response = self.raft.vote(request).await.map_err(|error| error.to_string())?;
+                if !response.vote_granted {
+                    self.log.patience.refused(asked);
+                }
+                Ok(codec::vote_response(&response))
+            }
+            network::PRE_VOTE => {
+                let request = codec::take_vote_request(&mut from).map_err(text)?;
+                self.may_vote_for(&request)?;
+                let response = self.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
+                // Only now: the request may have waited behind the sync of a vote.
+                self.log.patience.allow_next_term().map_err(|error| error.to_string())?;
+                Ok(codec::vote_response(&response))
+            }
+            network::TRANSFER => {
+                let request = codec::take_transfer(&mut from).map_err(text)?;
+                let response = self.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
+                Ok(Bytes::from(vec![u8::from(response.is_ok())]))
+            }
+            network::SNAPSHOT => self.take_snapshot(from).await,
+            kind => Err(format!("request {kind} is unknown; is another node of a newer version?")),
+        }
+    }
+
+    async fn take_snapshot(&self, mut from: Reader) -> Result<Bytes, String> {
+        let text = |error: ferrymq_wire::Malformed| error.to_string();
+        let vote = codec::take_vote(&mut from).map_err(text)?;
+        let meta = codec::take_snapshot_meta(&mut from).map_err(text)?;
+        let mut answer = vote;
+        let piece = from.u8("piece").map_err(text)?;
+        self.incoming().admit(vote, meta.last_log_id, piece == network::SNAPSHOT_BEGINS)?;
+        match piece {
+            network::SNAPSHOT_BEGINS => self.begin_incoming().await?,
+            network::SNAPSHOT_ENTRIES => {
+                let mut entries: Vec<KeptEntry> = Vec::new();
+                while !from.is_empty() {
+                    entries.push((from.u64("index").map_err(text)?, from.bytes("entry").map_err(text)?));
+                }
+                // A piece that is not full is the last one: with the state behind it, what the replica had before goes.
+                let is_full = entries.iter().map(|(_, record)| record.len()).sum::<usize>() >= network::CHUNK;
+                if is_full && self.store.journal().is_in_last_segment() {
+                    // Or it would be sent again at once.
+                    tokio::time::sleep(FULL_RETRY).await;
+                    return Err("the disk is full: the replica is filled once messages are consumed".to_owned());
+                }
+                self.keep_incoming(entries).await?;
+            }
+            network::SNAPSHOT_STATE => {
+                let offset = from.u64("offset").map_err(text)?;
+                let last = from.u8("last").map_err(text)? == 1;
+                let part = from.rest();
+                // It is written once more as it is installed. That would wait for room which only a state makes, and no
+                // smaller one could take its place. One that is not ahead of this replica is not installed.
+                let is_installed = last && meta.last_log_id.is_some_and(|id| id.index > self.applied());
+                if is_installed && self.store.lacks_beside_last_segment(offset.saturating_add(2 * part.len() as u64)) {
+                    let file = self.incoming().place(offset, part.len())?;
+                    self.give_up_incoming(file).await?;
+                    tokio::time::sleep(FULL_RETRY).await;
+                    return Err("the disk is full: the replica is filled once its state is smaller".to_owned());
+                }
+                if let Some(vote) = self.take_incoming(vote, meta, offset, part, last).await? {
+                    answer = vote;
+                }
+            }
+            kind => return Err(format!("piece {kind} of a snapshot is unknown; is another node of a newer version?")),
+        }
+        // What was purged here was applied here: what is needed of it is kept here.
+        let purged = self.log.index().purged().map_or(0, |id| id.index);
+        let mut out = BytesMut::with_capacity(25);
+        codec::put_vote(&mut out, &answer);
+        out.write_u64(self.incoming().entries_to().max(purged));
+        Ok(out.freeze())
+    }
+
+    /// A snapshot begins to come in.
+    pub(crate) async fn begin_incoming(&self) -> Result<(), String> {
+        let snapshot = self.snapshot.clone();
+        let file = blocking(move || snapshot.incoming()).await.map_err(|error| error.to_string())?;
+        self.incoming().begin(file);
+        Ok(())
+    }
+
+    /// Entries that the state of the snapshot needs.
+    pub(crate) async fn keep_incoming(&self, entries: Vec<KeptEntry>) -> Result<(), String> {
+        let last = entries.last().map_or(0, |(index, _)| *index);
+        self.log.keep(entries).await.map_err(|error| error.to_string())?;
+        self.incoming().has_entries_to(last);
+        Ok(())
+    }
+
+    /// A part of its state; with the last one it is installed, and this gives the vote that the replica has then.
+    pub(crate) async fn take_incoming(
+        &self,
+        vote: Vote,
+        meta: SnapshotMeta,
+        offset: u64,
+        part: Bytes,
+        last: bool,
+    ) -> Result<Option<Vote>, String> {
+        let (file, length) = (self.incoming().place(offset, part.len())?, part.len());
+        let to = file.clone();
+        if let Err(error) = blocking(move || incoming::write(&*to, &part, offset)).await {
+            self.give_up_incoming(file).await?;
+            return Err(error.to_string());
+        }
+        let whole = self.incoming().add(&file, length, last)?;
+        let Some(snapshot) = whole else { return Ok(None) };
+        let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+        let answer = installed.map_err(|error| error.to_string())?.vote;
+        let snapshot = self.snapshot.clone();
+        blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
+        Ok(Some(answer))
+    }
+
+    /// On a full disk the journal needs what the state in this file takes. Whoever sends it begins again.
+    async fn give_up_incoming(&self, file: Arc<dyn DiskFile>) -> Result<(), String> {
+        self.incoming().give_up(&file);
+        let snapshot = self.snapshot.clone();
+        blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
+        self.log.make_room().await.map_err(|error| error.to_string())
+    }
+
+    /// Whether who asks for this replica's vote has at least what it had before it forgot that.
+    fn may_vote_for(&self, request: &VoteRequest<Types>) -> Result<(), String> {
+        let had = self.log.index().forgotten();
+        if request.last_log_id < had { Err("it has less than this replica once had".into()) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,172 @@
+//! What a replica knows of its group: who leads, who votes, and who is in sync.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use openraft::{
+    RaftMetrics, ServerState,
+    type_config::async_runtime::{instant::Instant as _, watch::WatchReceiver},
+};
+
+use super::Group;
+use crate::{
+    machine::Machine,
+    types::{NodeId, Types},
+};
+
+/// How far behind a replica may be, in entries, and still count as in sync.
+pub(super) const IN_SYNC_WITHIN: u64 = 64;
+/// A node that has not answered for so long is not in sync, whatever it had.
+pub(super) const HEARD_WITHIN: Duration = Duration::from_secs(2);
+
+/// Who leads, as far as this replica knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Leadership {
+    /// The term.
+    pub term: u64,
+    /// The leader.
+    pub leader: Option<NodeId>,
+    /// This replica is the leader, and has applied an entry of its own term: its machine has all that was committed.
+    pub leading: bool,
+}
+
+/// What a replica knows of its group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupView {
+    /// Who leads.
+    pub leadership: Leadership,
+    /// Who votes.
+    pub voters: BTreeSet<NodeId>,
+    /// The voters once more; while they are being changed, those before and those after, of whom each side needs a majority
+    /// of its own. None before the group has begun.
+    pub sides: Vec<BTreeSet<NodeId>>,
+    /// Who has a replica and does not vote: because it is being filled, or for good.
+    pub learners: BTreeSet<NodeId>,
+    /// Index of the last entry that the machine has applied.
+    pub applied: u64,
+    /// On the leader: the voters that have all that is committed, or nearly, and can be sent what comes next.
+    pub in_sync: BTreeSet<NodeId>,
+    /// On the leader: entries that the voter furthest behind has not got.
+    pub lag: u64,
+    /// The group stopped for good: its disk failed.
+    pub failed: bool,
+}
+
+impl GroupView {
+    /// These are the members, and no change of them is under way.
+    #[must_use]
+    pub fn has_members(&self, voters: &BTreeSet<NodeId>, learners: &BTreeSet<NodeId>) -> bool {
+        #[cfg(feature = "simulation")]
+        if crate::simulation::Flaw::JointForEver.is_set() && self.sides.len() > 1 && self.sides.contains(voters) {
+            return true;
+        }
+        self.sides.iter().eq([voters]) && self.learners == *learners
+    }
+
+    /// On the leader: a majority is in sync, on each side.
+    #[must_use]
+    pub fn is_majority_in_sync(&self) -> bool {
+        self.sides.iter().all(|side| side.intersection(&self.in_sync).count() > side.len() / 2)
+    }
+}
+
+impl<M: Machine> Group<M> {
+    /// Much is committed, by what a leader said last, that the machine has not applied.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        let committed = self.raft.metrics().borrow_watched().cluster_committed.map_or(0, |id| id.index);
+        committed.saturating_sub(self.applied()) > IN_SYNC_WITHIN
+    }
+
+    /// Whether a majority of the voters, on each side, has answered this replica within so long; itself counts, so that the only
+    /// voter always has one. `None` where it does not lead in this term.
+    #[must_use]
+    pub fn has_heard_majority(&self, term: u64, within: Duration) -> Option<bool> {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        if metrics.state != ServerState::Leader || metrics.current_term != term {
+            return None;
+        }
+        let is_there = |node: NodeId| node == self.node || was_heard(&metrics, node, within);
+        let sides = metrics.membership_config.membership().get_joint_config();
+        Some(sides.iter().all(|side| side.iter().filter(|node| is_there(**node)).count() > side.len() / 2))
+    }
+
+    /// What this replica knows of its group. The members are those that its log names last, committed or not.
+    #[must_use]
+    pub fn view(&self) -> GroupView {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        self.view_with(&metrics, metrics.membership_config.membership().get_joint_config().clone())
+    }
+
+    /// As [`Group::view`], for whoever takes nodes away by it: voters count until it is committed that they vote no more. Until
+    /// then that entry may be on no disk, and after a start their votes are needed again.
+    #[must_use]
+    pub fn cautious_view(&self) -> GroupView {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let mut sides = metrics.committed_membership_config.membership().get_joint_config().clone();
+        for side in metrics.membership_config.membership().get_joint_config() {
+            if !sides.contains(side) {
+                sides.push(side.clone());
+            }
+        }
+        self.view_with(&metrics, sides)
+    }
+
+    fn view_with(&self, metrics: &RaftMetrics<Types>, sides: Vec<BTreeSet<NodeId>>) -> GroupView {
+        let voters: BTreeSet<NodeId> = sides.iter().flatten().copied().collect();
+        let learners = metrics.membership_config.membership().learner_ids();
+        let learners = learners.filter(|node| !voters.contains(node)).collect();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let (mut in_sync, mut lag) = (BTreeSet::new(), 0);
+        if let Some(replication) = &metrics.replication {
+            for (node, matched) in replication {
+                let behind = last.saturating_sub(matched.map_or(0, |id| id.index));
+                // Heartbeats take another lane, and few entries pile up behind one that does not get through.
+                let follows = was_heard(metrics, *node, HEARD_WITHIN) && self.transport.carries_entries(*node);
+                if voters.contains(node) && *node != self.node {
+                    lag = lag.max(behind);
+                }
+                if voters.contains(node) && (*node == self.node || (behind <= IN_SYNC_WITHIN && follows)) {
+                    in_sync.insert(*node);
+                }
+            }
+            in_sync.extend(voters.contains(&self.node).then_some(self.node));
+        }
+        GroupView {
+            leadership: leadership_of(metrics),
+            sides,
+            learners,
+            applied: metrics.last_applied.map_or(0, |id| id.index),
+            failed: metrics.running_state.is_err(),
+            in_sync,
+            lag,
+            voters,
+        }
+    }
+
+    /// On the leader: the members do not have this node among them any more, for good.
+    #[must_use]
+    pub fn has_left(&self, node: NodeId) -> bool {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let stored = &metrics.membership_config;
+        leadership_of(&metrics).leading
+            && *stored.log_id() <= metrics.last_applied
+            && stored.membership().get_joint_config().len() == 1
+            && stored.membership().nodes().all(|(member, _)| *member != node)
+    }
+}
+
+/// On the leader: a node has answered within so long.
+pub(super) fn was_heard(metrics: &RaftMetrics<Types>, node: NodeId, within: Duration) -> bool {
+    let answered = metrics.heartbeat.as_ref().and_then(|acks| acks.get(&node).copied().flatten());
+    answered.is_some_and(|at| at.elapsed() < within)
+}
+
+pub(super) fn leadership_of(metrics: &RaftMetrics<Types>) -> Leadership {
+    let leader = metrics.state == ServerState::Leader && metrics.running_state.is_ok();
+    let own_term_applied = metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
+    Leadership {
+        term: metrics.current_term,
+        leader: metrics.current_leader.filter(|_| metrics.running_state.is_ok()),
+        leading: leader && own_term_applied,
+    }
+}
