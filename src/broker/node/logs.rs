@@ -44,6 +44,10 @@ impl Inner {
         if !depends_on_end {
             return Some(found);
         }
+        // It would wait for a majority in vain, and keep one of the requests of a link.
+        if !replica.takes_upkeep() {
+            return None;
+        }
         // Who is cut off takes itself for the leader until it hears of another one, and the log may have grown there.
         let catch_up = async {
             let index = replica.group.committed_now().await.ok()?;
@@ -145,5 +149,22 @@ impl Inner {
                 self.put(shard, None, |commands| commands.trim(queue, upto));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::node::fixture::leader;
+
+    #[tokio::test]
+    async fn a_leader_that_has_paused_lets_nobody_wait_for_the_end_of_a_log() {
+        let (node, queue, term) = leader().await;
+        node.replica(queue.shard).unwrap().group.machine().pause(term);
+        let find = |position| node.find_in_log_here(queue.shard, queue.id.get(), position).now_or_never();
+        assert_eq!(find(LogPosition::Next), Some(None));
+        assert_eq!(find(LogPosition::First), Some(Some(1)));
     }
 }

@@ -9,8 +9,9 @@ use bytes::Bytes;
 use ferrymq_core::Refusal;
 use ferrymq_queue::{ConsumerKey, Outcome};
 use ferrymq_replication::{Lane, NodeId, Transport, TransportError};
+use tokio::time::timeout;
 
-use super::{Inner, leaders::Backstage, lost::Remains};
+use super::{Inner, PATIENCE, leaders::Backstage, lost::Remains, requests::ATTEMPT};
 use crate::{
     catalogue::CATALOGUE_GROUP,
     link::{Call, Hello, Notice, Receive, Reply, Tell, decode, encode},
@@ -66,7 +67,13 @@ impl Receive for Inner {
         if matches!(call, Call::Join { .. }) && self.is_too_old(from) {
             return Ok(encode(&Reply::TooOld));
         }
-        self.answer_call(from.node, call).await.map(|reply| encode(&reply))
+        // A link answers only so many requests at a time, and who has given up on one asks again beside it. Those that make a
+        // node a member are waited for longer, over connections of their own.
+        let wanted_for = if matches!(call, Call::Adopt { .. } | Call::Join { .. }) { PATIENCE } else { ATTEMPT };
+        match timeout(wanted_for, self.answer_call(from.node, call)).await {
+            Ok(answer) => answer.map(|reply| encode(&reply)),
+            Err(_) => Err(format!("there was no answer within {wanted_for:?}")),
+        }
     }
 
     fn tell(&self, from: &Hello, message: Bytes) {
@@ -282,7 +289,26 @@ fn same(a: &str, b: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{gateway::NewConsumer, node::fixture::leader};
+    use crate::{
+        gateway::NewConsumer,
+        node::{Only, fixture::leader, requests::PAUSE},
+    };
+
+    #[tokio::test]
+    async fn a_call_keeps_its_request_of_a_link_no_longer_than_it_is_waited_for() {
+        let (node, queue, _) = leader().await;
+        tokio::time::pause();
+        let (shard, queue) = (queue.shard, queue.id.get());
+        let from = Hello { node: 2, ..Hello::default() };
+        for call in [
+            Call::NoteConsumer { shard, queue },
+            Call::Renew { shard, queue },
+            Call::DeleteQueue { shard, queue, only: Only::default() },
+        ] {
+            let ended = timeout(ATTEMPT + PAUSE, Receive::call(&*node, &from, encode(&call))).await;
+            assert!(ended.is_ok(), "{call:?}");
+        }
+    }
 
     #[tokio::test]
     async fn a_consumer_that_an_earlier_leader_ends_keeps_nobody_from_its_queue() {

@@ -52,7 +52,9 @@ impl Inner {
 
     /// The same, where this node leads the shard; `None` where whoever leads is to be asked again.
     pub(super) async fn renew_here(&self, shard: u32, queue: u64) -> Option<()> {
-        let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        // Without a majority nothing takes effect, and who waits for that keeps one of the requests of its link.
+        let replica = self.replica(shard).filter(|replica| replica.takes_upkeep())?;
+        let queue = QueueId::new(queue)?;
         // What this leader has noted of a consumer must not come behind this.
         self.until_taken_effect(shard).await.ok()?;
         let renewal = replica.group.machine().renew(queue, |node| self.is_within_reach(node))?;
@@ -107,6 +109,14 @@ mod tests {
         node.replica(queue.shard).unwrap().group.machine().pause(term);
         assert!(node.note_consumer(&queue).now_or_never().is_none());
         assert!(node.outbox(queue.shard).is_idle());
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_paused_lets_no_renewal_wait_for_what_it_has_to_write() {
+        let (node, queue, term) = leader().await;
+        node.put(queue.shard, None, |commands| commands.create(queue.id));
+        node.replica(queue.shard).unwrap().group.machine().pause(term);
+        assert_eq!(node.renew_here(queue.shard, queue.id.get()).now_or_never(), Some(None));
     }
 
     #[tokio::test]
