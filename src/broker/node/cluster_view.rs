@@ -172,6 +172,12 @@ impl Led {
         shards
     }
 
+    /// The leader, where a majority is in sync with it and this node is not.
+    pub(super) fn leader_without(&self, node: u64) -> Option<u64> {
+        let is_in_sync = self.reports.iter().any(|side| side.in_sync.contains(&node));
+        (self.is_followed() && !is_in_sync).then_some(self.leader)
+    }
+
     /// A majority of each side is in sync, and so has answered lately.
     fn is_followed(&self) -> bool {
         self.reports.iter().all(|side| side.in_sync.len() > side.voters.len() / 2)
@@ -350,6 +356,17 @@ mod tests {
         assert!(!view.is_healthy());
         assert_eq!(view.lacks_without(1), Some((0, 1)));
         assert_eq!((view.lacks_without(2), view.lacks_without(3)), (None, None));
+    }
+
+    #[test]
+    fn a_mirror_is_left_behind_only_by_a_leader_that_a_majority_follows() {
+        let without_third = |in_sync: &[u64]| {
+            let side = ShardReport { shard: 7, voters: vec![1, 2, 3], in_sync: in_sync.into(), messages: 5 };
+            Led { leader: 1, reports: vec![side] }.leader_without(3)
+        };
+        assert_eq!(without_third(&[1, 2]), Some(1));
+        assert_eq!(without_third(&[1, 3]), None);
+        assert_eq!(without_third(&[1]), None);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     OpenSession, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads, late::AllPutOff,
-    leaders::Leaders, passwords::Passwords, reach::Reach, search::Search,
+    leaders::Leaders, left_behind::LeftBehind, passwords::Passwords, reach::Reach, search::Search,
 };
 use crate::{
     access::Access,
@@ -58,6 +58,7 @@ pub(crate) struct Inner {
     pub(super) clocks: Clocks,
     pub(super) reader: DiskReader,
     pub(super) distant_reads: DistantReads,
+    pub(super) left_behind: LeftBehind,
     outboxes: RwLock<HashMap<u32, Arc<Outbox>>>,
     backlog: Arc<Backlog>,
     consumers: Consumers,
@@ -138,6 +139,7 @@ impl Inner {
             clocks: Clocks::default(),
             reader,
             distant_reads: DistantReads::new(),
+            left_behind: LeftBehind::default(),
             outboxes: RwLock::default(),
             backlog,
             consumers,

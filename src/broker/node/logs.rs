@@ -70,21 +70,27 @@ impl Inner {
             Some(catalogue.records.shards.get(&shard)?.placed_on.clone())
         })?;
         let Some(placed_on) = placed_on else { return Ok(None) };
+        let mut left_behind_by = None;
         // One that is being moved away from here may stop to follow, and one that is being filled has nothing yet. The leader has
         // all of it, wherever the shard is to go.
         if let Some(replica) = self.replica(shard)
             && (replica.serves().is_some()
                 || (placed_on.contains(&self.id()) && replica.group.view().voters.contains(&self.id())))
         {
-            // One that is far behind gives what it has; what it has not is not waited for where others have it.
-            let is_behind = replica.group.is_behind();
+            // It may have come to lead since that was said.
+            left_behind_by = self.left_behind.by(shard).filter(|_| !replica.takes_upkeep());
+            // One that is behind gives what it has; what it has not is not waited for where others have it.
+            let is_behind = left_behind_by.is_some() || replica.group.is_behind();
             let wait = if is_behind { Duration::ZERO } else { WAIT };
             let batch = replica.read_log(&self.reader, &LogRead { queue, from, wait }).await;
+            if batch.messages.is_empty() && !replica.takes_upkeep() {
+                self.left_behind.doubt();
+            }
             if !is_behind || !batch.messages.is_empty() {
                 return Ok(Some(batch));
             }
         }
-        let leader = self.leaders.of(shard);
+        let leader = left_behind_by.or_else(|| self.leaders.of(shard));
         let others = placed_on.iter().copied().filter(|node| Some(*node) != leader);
         for node in leader.into_iter().chain(others) {
             if let Some(batch) = self.read_log_from(node, shard, queue, from).await {

@@ -13,6 +13,7 @@
 //! | `currency.rs` | how this node's copy of the catalogue catches up with the cluster's |
 //! | `logs.rs` | reading logs from whichever replica, and what retention removes of them |
 //! | `distant_reads.rs` | the turns of reads of logs at other nodes |
+//! | `left_behind.rs` | mirrors of this node whose logs are read at their leaders, as these send them nothing |
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
@@ -61,6 +62,7 @@ mod inherit;
 mod inner;
 mod late;
 mod leaders;
+mod left_behind;
 mod level;
 mod logs;
 #[cfg(feature = "simulation")]

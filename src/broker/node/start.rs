@@ -165,6 +165,7 @@ impl Node {
             return Ok(Self(inner));
         }
         inner.spawn(inner.clone().bring_put_off());
+        inner.spawn(inner.clone().find_left_behind());
         if inner.identity().membership.is_some() {
             // Whoever adopts it by a link may be at it as well.
             let _one_at_a_time = inner.joining.lock().await;

@@ -1,5 +1,6 @@
 //! Brokers of which one can connect to the other, and not the other way round.
 
+use ferrymq_core::LogDeclaration;
 use tokio::sync::watch;
 
 use super::*;
@@ -95,6 +96,34 @@ async fn publishers_do_not_wait_for_a_broker_that_cannot_tell_that_its_shortage_
         until("it reaches nobody", || cluster.node(0).statistics().peers_unreachable == 2).await;
         memory.store(0, Ordering::Relaxed);
         until("publishers go on", || !is_blocked()).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_is_read_at_a_broker_that_its_leader_cannot_connect_to() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (cut, links) = watch::channel(None);
+        for ordinal in 0..2 {
+            Box::pin(cluster.restart_with_links(cluster.settings(ordinal), None, links.clone())).await;
+        }
+        cluster.all_healthy().await;
+        let (mut publisher, mut reader) = (cluster.client(0).await, cluster.client(2).await);
+        let log = QueueDeclaration { log: Some(LogDeclaration::default()), ..queue("l") };
+        publisher.session.declare_queue(log).await.unwrap();
+        reader.session.subscribe(reading("l", 10, Some(LogPosition::First))).await.unwrap();
+        publisher.publish("l", "before").await;
+        assert_eq!(bodies(&reader.receive(1).await), ["before"]);
+
+        cut.send_replace(Some(cluster.ports[2]));
+        let misses_one = |ordinal: usize| cluster.node(ordinal).statistics().peers_unreachable == 1;
+        until("nobody reaches it", || misses_one(0) && misses_one(1)).await;
+        for body in ["first", "second"] {
+            publisher.publish("l", body).await;
+            publisher.all_confirmed().await;
+            assert_eq!(bodies(&reader.receive(1).await), [body]);
+        }
     })
     .await;
 }
