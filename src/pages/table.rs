@@ -171,7 +171,8 @@ impl<R: Row> Table<R> {
                 return None;
             }
         }
-        let in_page = at.row > 0 || self.pages.get(at.page).is_some_and(|page| page.first.key() < key);
+        // An open page keeps the key of its first row when that is removed: no other page may get it.
+        let in_page = at.row > 0 || self.pages.get(at.page).is_some_and(|page| page.first.key() <= key);
         match at.page.checked_sub(1) {
             _ if in_page => self.insert_in(at.page, at.row, row),
             // Behind the rows of the page before.

@@ -217,3 +217,16 @@ fn a_long_table_is_small() {
     let open: usize = both.table.pages.iter().filter_map(Page::open_rows).map(VecDeque::len).sum();
     assert!(open <= LONG, "{open} rows are open");
 }
+
+#[test]
+fn a_page_whose_first_row_is_removed_and_comes_again_does_not_stay_open() {
+    let mut both = Both::new(Some(Arc::new(Shelf::default()) as Arc<dyn PageStore>));
+    (0..30).for_each(|_| both.push());
+    let first = both.table.pop_front().unwrap();
+    assert_eq!(both.table.insert(first), None);
+    for page in 0..both.table.pages.len() {
+        both.table.update(At { page, row: 0 }, |_| ());
+    }
+    both.check();
+    assert_eq!(both.table.pages.iter().filter_map(Page::open_rows).count(), both.table.sizes.open_pages);
+}
