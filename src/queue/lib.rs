@@ -18,7 +18,8 @@
 //! | `entries.rs`, `opened.rs` | which entries of the log are needed; [`OpenedEntry`]: the messages in one |
 //! | `numbers.rs` | [`Numbers`] of messages, as ranges |
 //! | `progress.rs` | each node's requests are taken once, and in order |
-//! | `handout.rs`, `holdings.rs` | [`Handout`]: a queue's consumers, and who holds what |
+//! | `handout.rs`, `holdings.rs` | [`Handout`]: which message is handed out next, and who holds what |
+//! | `handout/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
 //! | `window.rs` | [`Window`]: what may be under way to a consumer; [`UnderWay`]: what is |
 //! | `message.rs` | messages as bytes |
 //! | `routing.rs` | [`Exchange`]: from routing keys to queues |
