@@ -23,6 +23,8 @@
 //! | `reading.rs` | a read, tried again where the archive is away for a moment |
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
+//! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
+//! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.
 
@@ -33,6 +35,8 @@ mod base;
 mod contact;
 mod cut;
 mod figures;
+#[cfg(test)]
+mod fixture;
 mod job;
 pub(crate) mod noted;
 mod place;

@@ -187,36 +187,17 @@ async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, Arch
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Destination, Gap, Place};
+    use ferrymq_archive::Gap;
     use tempfile::TempDir;
 
     use super::*;
-
-    /// A base of shard 7 that was made when all of the log was archived.
-    fn base_at(index: u64) -> Base {
-        Base {
-            group: 7,
-            id: Base::id(index, 1),
-            term: 1,
-            index,
-            last_command: None,
-            complete_from: index,
-            complete_at: index,
-            log_from: index + 1,
-            gap: None,
-            earlier_gap_at: None,
-            entry_parts: 0,
-            state_parts: 0,
-            bytes: 0,
-        }
-    }
+    use crate::archiving::fixture::{archive_in, base_at};
 
     /// What a backup says of itself may be damaged, or somebody else's.
     #[tokio::test]
     async fn what_is_missing_of_a_log_up_to_the_highest_index_is_told_behind_what_is_there() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
-        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let archive = archive_in(&directory);
         let entries = vec![Entry { term: 1, time: 1, command: None }; 3];
         archive.put_log(LogPart { group: 7, first: 0, term_before: 0, entries }).await.unwrap();
         let source = ShardSource { group: 7, base: None, upto: Upto::Index(u64::MAX), digest: None };
@@ -230,8 +211,7 @@ mod tests {
     #[tokio::test]
     async fn a_log_that_is_gone_is_not_taken_for_an_empty_one() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
-        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let archive = archive_in(&directory);
         let entries = vec![Entry { term: 1, time: 1, command: None }; 3];
         archive.put_log(LogPart { group: 7, first: 0, term_before: 0, entries }).await.unwrap();
         archive.remove_log(7, 0).await.unwrap();
@@ -247,8 +227,7 @@ mod tests {
     #[tokio::test]
     async fn a_log_whose_last_parts_are_pruned_already_is_not_taken_for_all_of_it() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
-        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let archive = archive_in(&directory);
         for first in [0, 3, 6] {
             let entries = vec![Entry { term: 1, time: 1, command: None }; 3];
             archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
@@ -276,8 +255,7 @@ mod tests {
     #[tokio::test]
     async fn no_entry_comes_twice_where_a_part_lies_inside_an_earlier_one() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
-        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let archive = archive_in(&directory);
         for (first, next) in [(0, 10), (5, 8), (8, 12)] {
             let entries = (first..next).map(|time| Entry { term: 1, time, command: None }).collect();
             archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
@@ -292,8 +270,7 @@ mod tests {
     #[tokio::test]
     async fn the_log_behind_a_base_is_found_in_a_part_that_begins_before_it() {
         let directory = TempDir::new().unwrap();
-        let place = Place::Directory { path: directory.path().to_owned() };
-        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let archive = archive_in(&directory);
         let base = Base { gap: Some(Gap { from: 3, complete_until: 2 }), ..base_at(6) };
         archive.put_base(&base).await.unwrap();
         let source = ShardSource { group: 7, base: Some(base.id), upto: Upto::Latest, digest: None };

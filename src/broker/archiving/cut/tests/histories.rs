@@ -1,6 +1,7 @@
 //! Volumes were brought back as they were earlier.
 
 use super::*;
+use crate::archiving::fixture::base_at;
 
 /// Volumes were brought back, and the shard has come as far again as it was when nothing happened in it during a backup.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -16,21 +17,7 @@ async fn nothing_is_archived_behind_a_base_of_another_history() {
             let entries = vec![Entry { term, time: 1, command: Some(Bytes::from_static(b"another")) }];
             archive.put_log(LogPart { group: 7, first: index, term_before: term, entries }).await.unwrap();
         }
-        let base = Base {
-            group: 7,
-            id: Base::id(index, 1),
-            term: if has_log { term } else { 1 },
-            index,
-            last_command: None,
-            complete_from: index,
-            complete_at: 2,
-            log_from: index + 1,
-            gap: None,
-            earlier_gap_at: None,
-            entry_parts: 0,
-            state_parts: 0,
-            bytes: 0,
-        };
+        let base = Base { term: if has_log { term } else { 1 }, complete_at: 2, ..base_at(index) };
         archive.put_base(&base).await.unwrap();
         archiver.step(&group).await;
         assert!(archiver.astray.of(7, term).is_some(), "with its log: {has_log}");

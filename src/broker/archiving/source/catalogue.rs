@@ -1,0 +1,95 @@
+//! The catalogue that an archive has, replayed in memory.
+
+use bytes::{Bytes, BytesMut};
+use ferrymq_archive::{Archive, Base, Entry, LogPart, StateDigest};
+use ferrymq_replication::{Applied, Machine as _, StateReader};
+use futures::StreamExt as _;
+
+use super::base_before;
+use crate::{
+    archiving::{Replay, ReplayError, SourceError, read_to_restore},
+    catalogue::{CatalogueMachine, ShardSource},
+    node::OUTGROWN,
+};
+
+/// The most bytes of a catalogue's state.
+const MOST_STATE_BYTES: u64 = 1 << 30;
+
+/// The catalogue as it was. What is left out of it is added to `missing`.
+pub(super) async fn replay_catalogue(
+    archive: &Archive,
+    source: &ShardSource,
+    allow_partial: bool,
+    missing: &mut Vec<String>,
+) -> Result<CatalogueMachine, SourceError> {
+    let (mut machine, _) = CatalogueMachine::new();
+    let mut from = source.clone();
+    let replay = loop {
+        let replay = match Replay::open(archive, &from).await {
+            Err(ReplayError::Archive(error)) if allow_partial && error.is_lost() && from.base.is_some() => {
+                missing.push(error.to_string());
+                from.base = base_before(archive, &from).await?;
+                continue;
+            }
+            replay => replay.map_err(of_replay)?,
+        };
+        let Some(base) = &replay.base else { break replay };
+        match whole_state(archive, base).await {
+            Ok(state) => {
+                machine.restore(&mut StateReader::of(state)).map_err(SourceError::Catalogue)?;
+                break replay;
+            }
+            Err(SourceError::Archive(error)) if allow_partial && error.is_lost() => missing.push(error.to_string()),
+            Err(error) => return Err(error),
+        }
+        from.base = base_before(archive, &from).await?;
+    };
+    let mut parts = std::pin::pin!(replay.parts(replay.first()));
+    while let Some(part) = parts.next().await {
+        match part {
+            Ok(part) => apply(&mut machine, part)?,
+            // It may be read the next time.
+            Err(ReplayError::Archive(error)) if !error.is_lost() => return Err(error.into()),
+            Err(error) if allow_partial => {
+                missing.push(format!("{error}; all that was declared from there on is left out, with its messages"));
+            }
+            Err(error) => return Err(of_replay(error)),
+        }
+    }
+    let now = StateDigest::of(&machine.saved());
+    if let Some(then) = source.digest.as_ref().filter(|then| StateDigest::differ(then, &now)) {
+        let different = format!("the catalogue is not as it was backed up: its digest is {now}, and was {then}");
+        if !allow_partial {
+            return Err(SourceError::Catalogue(different));
+        }
+        missing.push(different);
+    }
+    Ok(machine)
+}
+
+fn apply(machine: &mut CatalogueMachine, part: LogPart) -> Result<(), SourceError> {
+    for (index, Entry { term, time, command }) in (part.first..).zip(part.entries) {
+        if let Some(command) = command {
+            machine.apply(Applied { index, term, time }, command, &mut Vec::new());
+        }
+    }
+    if machine.is_outgrown() { Err(SourceError::Catalogue(OUTGROWN.to_owned())) } else { Ok(()) }
+}
+
+async fn whole_state(archive: &Archive, base: &Base) -> Result<Bytes, SourceError> {
+    if base.bytes > MOST_STATE_BYTES {
+        return Err(SourceError::Catalogue(format!("a catalogue of {} bytes is too much", base.bytes)));
+    }
+    let mut state = BytesMut::new();
+    for number in base.entry_parts..base.entry_parts + base.state_parts {
+        state.extend_from_slice(&read_to_restore(|| archive.base_state(base, number)).await?);
+    }
+    Ok(state.freeze())
+}
+
+fn of_replay(error: ReplayError) -> SourceError {
+    match error {
+        ReplayError::Archive(error) => SourceError::Archive(error),
+        hole @ ReplayError::Hole { .. } => SourceError::Catalogue(hole.to_string()),
+    }
+}

@@ -1,0 +1,255 @@
+//! The base that a shard begins with, and where its log is to end.
+
+use ferrymq_archive::{Archive, ArchiveError, Base, Entry, Gap};
+
+use crate::{
+    archiving::{SourceError, read_to_restore},
+    catalogue::{ShardSource, Upto},
+};
+
+/// What a shard is made of; none where the archive has nothing of it.
+pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<Option<ShardSource>, SourceError> {
+    let firsts = read_to_restore(|| archive.log_from(group, 0)).await?;
+    let is_later = |entry: &Entry| matches!(upto, Upto::Time(time) if entry.command.is_some() && entry.time >= time);
+    // Where the log ends, and whether a replay gets there.
+    let (log_ends, runs_out) = match firsts.last() {
+        Some(first) => match read_to_restore(|| archive.log_part(group, *first)).await {
+            // Whoever replays it names it, and goes on without it where that is wanted.
+            Err(error) if error.is_lost() => (*first, false),
+            part => part.map(|part| (part.next(), !part.entries.iter().any(is_later)))?,
+        },
+        None => (0, true),
+    };
+    let bases = read_to_restore(|| archive.bases(group)).await?;
+    // The log behind a base ends there, or where the first gap behind it begins.
+    let (mut gap, mut ends) = (None, log_ends);
+    // The last base that is lost, and its index.
+    let mut lost: Option<(&String, u64)> = None;
+    // Where only that one has the entries from `next` on, whoever restores names it, and goes on without it where that is wanted.
+    let missed = |lost: Option<(&String, u64)>, next: u64| {
+        let (id, _) = lost.filter(|(_, index)| runs_out && *index >= next)?;
+        Some(id.clone())
+    };
+    for id in bases.iter().rev() {
+        let base = match read_to_restore(|| archive.base(group, id)).await {
+            // The one before it serves as well, where the log goes as far.
+            Err(error) if error.is_lost() => {
+                lost = lost.or_else(|| Some((id, Base::index_in(id).parse().ok()?)));
+                continue;
+            }
+            base => base?,
+        };
+        if base.is_whole(ends) && serves(&base, upto) {
+            let upto = before_gap(archive, group, &firsts, gap, upto).await?;
+            let missed = missed(lost.filter(|_| gap.is_none()), log_ends.max(base.index.saturating_add(1)));
+            return Ok(Some(ShardSource { group, base: missed.or_else(|| Some(id.clone())), upto, digest: None }));
+        }
+        (gap, ends) = base.gap.map_or((gap, ends), |gap| (Some(gap), gap.from));
+    }
+    match (firsts.first(), upto) {
+        (Some(0), _) => {
+            let upto = before_gap(archive, group, &firsts, gap, upto).await?;
+            let base = missed(lost.filter(|_| gap.is_none()), log_ends);
+            Ok(Some(ShardSource { group, base, upto, digest: None }))
+        }
+        (None, _) if bases.is_empty() => Ok(None),
+        // It had nothing then, or what it had is not kept any more: whoever asks for a time is not to get less than there was.
+        (_, Upto::Time(_)) => Err(SourceError::NoBase { group, reason: "it begins after that time".to_owned() }),
+        _ => Err(SourceError::NoBase { group, reason: "its log does not go on behind any".to_owned() }),
+    }
+}
+
+/// Where the log is to end that has a gap behind it. That a time is over before the gap begins has to be known: where the log
+/// ends in between, nobody knows what there was then.
+async fn before_gap(
+    archive: &Archive,
+    group: u32,
+    firsts: &[u64],
+    gap: Option<Gap>,
+    upto: Upto,
+) -> Result<Upto, SourceError> {
+    let Some(gap) = gap else { return Ok(upto) };
+    // Nothing came between the last entry that is wanted and the gap, or nobody asks for a time.
+    let all_before = gap.from.checked_sub(1).map_or(upto, Upto::Index);
+    let Upto::Time(time) = upto else { return Ok(all_before) };
+    if time > gap.complete_until {
+        return Err(SourceError::Gap { group });
+    }
+    // Only commands have a time, and a part may have none, as after an election in an idle shard.
+    for first in firsts.iter().rev().filter(|first| **first < gap.from) {
+        let part = match read_to_restore(|| archive.log_part(group, *first)).await {
+            // No replay gets past it: one that needs it names it.
+            Err(error) if error.is_lost() => continue,
+            part => part?,
+        };
+        let commands = part.entries.iter().filter(|entry| entry.command.is_some());
+        if let Some(latest) = commands.map(|entry| entry.time).max() {
+            return Ok(if latest >= time { upto } else { all_before });
+        }
+    }
+    Ok(all_before)
+}
+
+/// What to begin with where the base of a source is lost: the one before it, with more of the log. None where there is only that.
+pub(crate) async fn base_before(archive: &Archive, source: &ShardSource) -> Result<Option<String>, ArchiveError> {
+    let mut earlier = read_to_restore(|| archive.bases(source.group)).await?;
+    earlier.retain(|id| source.base.as_ref().is_some_and(|lost| id < lost));
+    let mut not_whole = None;
+    while let Some(id) = earlier.pop() {
+        match read_to_restore(|| archive.base(source.group, &id)).await {
+            Ok(base) if serves(&base, source.upto) => {
+                if has_its_log(archive, &base).await? {
+                    return Ok(Some(id));
+                }
+                not_whole = not_whole.or(Some(id));
+            }
+            Err(error) if !error.is_lost() => return Err(error),
+            _ => {}
+        }
+    }
+    // It is more than nothing.
+    let is_all =
+        not_whole.is_some() && read_to_restore(|| archive.log_from(source.group, 0)).await?.first() != Some(&0);
+    Ok(not_whole.filter(|_| is_all))
+}
+
+/// Whether the log goes on behind a base until that is whole. It is read for that: where a gap begins, a lost base would say.
+async fn has_its_log(archive: &Archive, base: &Base) -> Result<bool, ArchiveError> {
+    let mut ends = base.index.saturating_add(1);
+    for first in read_to_restore(|| archive.log_from(base.group, base.log_from)).await? {
+        if base.is_whole(ends) || first > ends {
+            break;
+        }
+        match read_to_restore(|| archive.log_part(base.group, first)).await {
+            Err(error) if error.is_lost() => {}
+            part => ends = ends.max(part?.next()),
+        }
+    }
+    Ok(base.is_whole(ends))
+}
+
+fn serves(base: &Base, upto: Upto) -> bool {
+    match upto {
+        Upto::Index(upto) => base.complete_from <= upto,
+        Upto::Time(time) => base.complete_at < time,
+        Upto::Latest => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ferrymq_archive::LogPart;
+    use futures::StreamExt as _;
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::archiving::{
+        Replay,
+        fixture::{archive_in, base_at},
+        source::left_out,
+    };
+
+    #[tokio::test]
+    async fn no_time_in_a_gap_is_restored_also_where_nothing_came_behind_it() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let entry = |time| Entry { term: 1, time, command: Some(Bytes::from_static(b"publish")) };
+        let part = LogPart { group: 7, first: 0, term_before: 0, entries: [10, 20].map(entry).into() };
+        archive.put_log(part).await.unwrap();
+        let base = Base { complete_at: 100, gap: Some(Gap { from: 2, complete_until: 50 }), ..base_at(9) };
+        archive.put_base(&base).await.unwrap();
+        let of = async |time| source(&archive, 7, Upto::Time(time)).await;
+        assert_eq!(of(15).await.unwrap().unwrap().base, None);
+        assert_eq!(of(20).await.unwrap().unwrap().base, None);
+        // Nothing came between the last entry and then; what is behind the gap is not missed.
+        let behind = LogPart { group: 7, first: 10, term_before: 1, entries: [entry(110)].into() };
+        archive.put_log(behind).await.unwrap();
+        for (time, entries) in [(15, 1), (20, 1), (21, 2), (50, 2)] {
+            let replay = Replay::open(&archive, &of(time).await.unwrap().unwrap()).await.unwrap();
+            let parts: Vec<LogPart> = replay.parts(replay.first()).map(Result::unwrap).collect().await;
+            assert_eq!(parts.iter().map(|part| part.entries.len()).sum::<usize>(), entries, "before {time}");
+        }
+        for within in [51, 100] {
+            let error = of(within).await.unwrap_err();
+            assert!(error.to_string().contains("has a gap at that time"), "{error}");
+        }
+        assert_eq!(of(101).await.unwrap().unwrap().base, Some(base.id));
+        assert!(source(&archive, 7, Upto::Latest).await.unwrap().unwrap().base.is_some());
+
+        // Also the last moment is before a gap, until the log behind it has what was given free while its base was made.
+        let gap = Some(Gap { from: 11, complete_until: 120 });
+        let young = Base { id: Base::id(29, 1), index: 29, complete_from: 35, log_from: 30, gap, ..base };
+        archive.put_base(&young).await.unwrap();
+        let behind = LogPart { group: 7, first: 30, term_before: 1, entries: [entry(130)].into() };
+        archive.put_log(behind).await.unwrap();
+        let latest = source(&archive, 7, Upto::Latest).await.unwrap().unwrap();
+        assert!(left_out(&latest, Upto::Latest).is_some_and(|said| said.contains("shard 7 has a gap behind entry 10")));
+        let replay = Replay::open(&archive, &latest).await.unwrap();
+        let parts: Vec<LogPart> = replay.parts(replay.first()).map(Result::unwrap).collect().await;
+        assert_eq!(parts.iter().map(|part| (part.first, part.entries.len())).collect::<Vec<_>>(), [(10, 1)]);
+    }
+
+    #[tokio::test]
+    async fn a_restore_ends_at_its_time_though_the_last_parts_before_a_gap_have_no_command() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let entry = |time| Entry { term: 1, time, command: Some(Bytes::from_static(b"publish")) };
+        let part = LogPart { group: 7, first: 0, term_before: 0, entries: [10, 20].map(entry).into() };
+        archive.put_log(part).await.unwrap();
+        for first in [2, 3] {
+            let entries = vec![Entry { term: 1, time: 0, command: None }];
+            archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
+        }
+        let gap = Some(Gap { from: 4, complete_until: 50 });
+        let end = async |time| before_gap(&archive, 7, &[0, 2, 3], gap, Upto::Time(time)).await.unwrap();
+        assert_eq!((end(20).await, end(21).await), (Upto::Time(20), Upto::Index(3)));
+        std::fs::write(directory.path().join(archive.name_of_log(7, 2)), "damaged").unwrap();
+        assert_eq!((end(20).await, end(21).await), (Upto::Time(20), Upto::Index(3)), "who replays it names it");
+    }
+
+    #[tokio::test]
+    async fn what_is_damaged_at_the_end_of_an_archive_keeps_nobody_from_the_rest() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        for first in [0, 1] {
+            let entries = vec![Entry { term: 1, time: 10, command: Some(Bytes::new()) }];
+            archive.put_log(LogPart { group: 7, first, term_before: 0, entries }).await.unwrap();
+        }
+        for name in [archive.name_of_log(7, 1), archive.name_of_base(7, &Base::id(1, 1))] {
+            let file = directory.path().join(name);
+            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+            std::fs::write(file, "damaged").unwrap();
+        }
+        for upto in [Upto::Latest, Upto::Time(20)] {
+            let replay = Replay::open(&archive, &source(&archive, 7, upto).await.unwrap().unwrap()).await.unwrap();
+            let parts: Vec<_> = replay.parts(replay.first()).map(|part| part.is_ok()).collect().await;
+            assert_eq!(parts, [true, false], "the other one is named");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_base_that_lacks_its_log_is_the_last_choice_in_the_place_of_a_lost_one() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let part = |first| LogPart {
+            group: 7,
+            first,
+            term_before: 1,
+            entries: vec![Entry { term: 1, time: 10, command: None }; 5],
+        };
+        for first in [0, 5, 30] {
+            archive.put_log(part(first)).await.unwrap();
+        }
+        for (index, complete_from) in [(4, 9), (9, 10)] {
+            let base = Base { complete_from, complete_at: 10, ..base_at(index) };
+            archive.put_base(&base).await.unwrap();
+        }
+        let lost = ShardSource { group: 7, base: Some(Base::id(29, 1)), upto: Upto::Latest, digest: None };
+        assert_eq!(base_before(&archive, &lost).await.unwrap(), Some(Base::id(4, 1)));
+        archive.remove_base(7, &Base::id(4, 1)).await.unwrap();
+        assert_eq!(base_before(&archive, &lost).await.unwrap(), None, "the log has as much");
+        archive.remove_log(7, 0).await.unwrap();
+        assert_eq!(base_before(&archive, &lost).await.unwrap(), Some(Base::id(9, 1)), "there is nothing else");
+    }
+}
