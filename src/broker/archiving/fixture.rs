@@ -1,5 +1,6 @@
 //! What tests put into an archive.
 
+use bytes::Bytes;
 use ferrymq_archive::{Archive, Base, ClusterRecord, Destination, Entry, LogPart, Place};
 use tempfile::TempDir;
 
@@ -28,6 +29,12 @@ pub(super) fn base_at(index: u64) -> Base {
         state_parts: 0,
         bytes: 0,
     }
+}
+
+/// The beginning of the log of shard 7: a command at each of these times.
+pub(super) fn commands_at(times: &[u64]) -> LogPart {
+    let entries = times.iter().map(|time| Entry { term: 1, time: *time, command: Some(Bytes::new()) }).collect();
+    LogPart { group: 7, first: 0, term_before: 0, entries }
 }
 
 /// What is archived of a cluster that was formed then.

@@ -24,6 +24,7 @@
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
+//! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.

@@ -49,6 +49,18 @@ pub enum SourceError {
     /// It has nothing of that time: the cluster was not there yet, or not archived.
     #[error("the archive in {0} begins later than that; restore to a later time, or from a backup")]
     Later(String),
+    /// Two folders are of one cluster, and the later one does not go on with all that the earlier one has.
+    #[error(
+        "the archive in {later} may lack what the earlier one in {earlier} has of the same cluster, as after its volumes were \
+         brought back or recovered; name the folder that is to be restored, as spec.restoreFrom.cluster of a new MessageQueue \
+         or by --cluster: {earlier} for what was confirmed before that, {later} for what the volumes held and what came since"
+    )]
+    TwoHistories {
+        /// The folder that was begun first.
+        earlier: String,
+        /// The folder that would be taken.
+        later: String,
+    },
     /// There is no such backup, or it cannot be read.
     #[error(transparent)]
     Backup(ArchiveError),

@@ -1,9 +1,13 @@
 //! Which folder a cluster is restored from, where several have had its name.
 
-use ferrymq_archive::ArchiveError;
+use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 
-use super::{Found, RestoreTarget, find};
-use crate::archiving::{ArchiveOpener, SourceError, read_to_restore};
+use super::{Found, RestoreTarget, find, history::goes_on};
+use crate::{
+    archiving::{ArchiveOpener, SourceError, read_to_restore},
+    catalogue::CATALOGUE_GROUP,
+    identity::formed_as,
+};
 
 /// Finds what makes a cluster as it was: in the folder that is named, or in the last of those in it that have that.
 pub(crate) async fn find_in(
@@ -27,21 +31,54 @@ pub(crate) async fn find_in(
         if lacks_record && read_to_restore(|| archive.groups()).await?.is_empty() {
             continue;
         }
-        archives.push((record?.began_at, archive));
+        archives.push((record?, archive));
     }
-    archives.sort_by_key(|(began_at, _)| std::cmp::Reverse(*began_at));
+    archives.sort_by_key(|(record, _)| std::cmp::Reverse(record.began_at));
     let mut why = SourceError::Nothing(format!("{} of {}", named.cluster(), named.destination().place()));
-    for (tried, (began_at, archive)) in archives.iter().enumerate() {
+    for (tried, (record, archive)) in archives.iter().enumerate() {
         let found = match target {
-            RestoreTarget::Time(time) if time < began_at => Err(SourceError::Later(archive.cluster().to_owned())),
+            RestoreTarget::Time(time) if *time < record.began_at => {
+                Err(SourceError::Later(archive.cluster().to_owned()))
+            }
             _ => find(archive, target, allow_partial).await,
         };
         match found {
             Err(error) if error.is_elsewhere() => why = if tried == 0 { error } else { why },
+            // Who names a backup has chosen.
+            Ok(found) if !matches!(target, RestoreTarget::Backup(_)) => {
+                for (of_earlier, earlier) in archives.iter().skip(tried + 1) {
+                    if may_lack(&found, (record, archive), (of_earlier, earlier)).await? {
+                        let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
+                        return Err(SourceError::TwoHistories { earlier, later });
+                    }
+                }
+                return Ok(found);
+            }
             found => return found,
         }
     }
     Err(why)
+}
+
+/// Whether what was found in a folder may lack something that an earlier one has of the same cluster:
+/// docs/decisions/0032-a-restore-does-not-choose-between-histories.md.
+async fn may_lack(
+    found: &Found,
+    (of_later, later): (&ClusterRecord, &Archive),
+    (of_earlier, earlier): (&ClusterRecord, &Archive),
+) -> Result<bool, ArchiveError> {
+    if of_later.cluster_id != of_earlier.cluster_id {
+        // One that was recovered has other shards, which began with what was left.
+        return Ok(formed_as(&of_later.cluster_id) == formed_as(&of_earlier.cluster_id));
+    }
+    let mut groups = vec![CATALOGUE_GROUP];
+    groups.extend(found.restoration.left.values().map(|source| source.group));
+    for group in groups {
+        if !goes_on(later, earlier, group).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]
@@ -49,7 +86,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::archiving::fixture::{archive_in, formed_at};
+    use crate::archiving::fixture::{archive_in, commands_at, formed_at};
 
     #[tokio::test]
     async fn before_a_cluster_was_formed_there_was_what_the_one_before_it_had() {
@@ -86,5 +123,45 @@ mod tests {
         std::fs::remove_file(directory.path().join(second.name_of_cluster())).unwrap();
         let error = latest().await.map(|_| ()).unwrap_err();
         assert!(matches!(error, SourceError::Archive(_)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_folder_that_lacks_what_an_earlier_one_has_of_its_cluster_is_restored_only_where_it_is_named() {
+        for (case, id, times, is_taken) in [
+            ("retained", "c", vec![10, 20, 30], true),
+            ("brought back", "c", vec![10], false),
+            ("recovered", "c#1-u", vec![10, 20, 30], false),
+            ("another cluster", "d", vec![10], true),
+        ] {
+            let directory = TempDir::new().unwrap();
+            let earlier = archive_in(&directory);
+            let (later, both) = (earlier.of("shop/orders/2"), earlier.of("shop/orders"));
+            for (archive, id, began_at, times) in [(&earlier, "c", 5, vec![10, 20]), (&later, id, 1000, times)] {
+                let record = ClusterRecord { cluster_id: id.to_owned(), name: "orders".to_owned(), began_at };
+                archive.put_cluster(&record).await.unwrap();
+                formed_at(5, archive).await;
+                archive.put_log(commands_at(&times)).await.unwrap();
+            }
+            for target in [RestoreTarget::Latest, RestoreTarget::Time(2000)] {
+                match folder_taken(&both, &target).await {
+                    Ok(folder) if is_taken => assert_eq!(folder, later.cluster(), "{case}"),
+                    Err(SourceError::TwoHistories { earlier, later }) if !is_taken => {
+                        assert_eq!([earlier, later], ["shop/orders/1", "shop/orders/2"], "{case}");
+                    }
+                    taken => panic!("{case}: {taken:?}"),
+                }
+                for named in [&earlier, &later] {
+                    assert_eq!(folder_taken(named, &target).await.unwrap(), named.cluster(), "{case}");
+                }
+            }
+            assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
+        }
+    }
+
+    /// Also where what is lost may be left out.
+    async fn folder_taken(archive: &Archive, target: &RestoreTarget) -> Result<String, SourceError> {
+        let archive = archive.clone();
+        let opener = ArchiveOpener::new(move || Ok(archive.clone()));
+        Ok(find_in(&opener, target, true).await?.restoration.cluster)
     }
 }

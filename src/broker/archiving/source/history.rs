@@ -1,0 +1,138 @@
+//! Whether an archive goes on with all that an earlier one of the same cluster has.
+
+use ferrymq_archive::{Archive, ArchiveError, Base, LogPart};
+
+use crate::archiving::read_to_restore;
+
+/// What tells one history of a shard from another, at an entry.
+#[derive(Clone, Copy)]
+struct Mark {
+    index: u64,
+    term: u64,
+    /// Index and time of the last command up to there, where that is at hand: terms come again where volumes were brought
+    /// back, and times do not.
+    last_command: Option<(u64, u64)>,
+}
+
+impl Mark {
+    fn of_base(base: &Base) -> Self {
+        Self { index: base.index, term: base.term, last_command: base.last_command }
+    }
+
+    /// None where the part has no such entry.
+    fn of_part(part: &LogPart, index: u64) -> Option<Self> {
+        let entries = part.entries.get(..=usize::try_from(index.checked_sub(part.first)?).ok()?)?;
+        let command = entries.iter().enumerate().rfind(|(_, entry)| entry.command.is_some());
+        let last_command = command.map(|(at, entry)| (part.first + at as u64, entry.time));
+        Some(Self { index, term: entries.last()?.term, last_command })
+    }
+
+    /// Whether one log may have both; this one is at the same entry, or behind it.
+    fn may_follow(self, earlier: Self) -> bool {
+        let by_term = if self.index == earlier.index { self.term == earlier.term } else { self.term >= earlier.term };
+        let commands = self.last_command.zip(earlier.last_command);
+        by_term && commands.is_none_or(|(own, other)| own.0 > earlier.index || own == other)
+    }
+}
+
+/// Whether `later` has a shard as far as `earlier` has it, and nothing says that it has another history.
+pub(super) async fn goes_on(later: &Archive, earlier: &Archive, group: u32) -> Result<bool, ArchiveError> {
+    let Some(end) = end_of(earlier, group).await? else { return Ok(true) };
+    Ok(at_or_behind(later, group, end.index).await?.is_some_and(|mark| mark.may_follow(end)))
+}
+
+/// The last entry of a shard that can be restored, from its log or from a base.
+async fn end_of(archive: &Archive, group: u32) -> Result<Option<Mark>, ArchiveError> {
+    let (mut of_base, mut log_from) = (None, 0);
+    for id in read_to_restore(|| archive.bases(group)).await?.into_iter().rev() {
+        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)? {
+            (of_base, log_from) = (Some(Mark::of_base(&base)), base.log_from);
+            break;
+        }
+    }
+    for first in read_to_restore(|| archive.log_from(group, log_from)).await?.into_iter().rev() {
+        if let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)? {
+            let of_log = Mark::of_part(&part, part.next().saturating_sub(1));
+            return Ok(of_log.into_iter().chain(of_base).max_by_key(|mark| mark.index));
+        }
+    }
+    Ok(of_base)
+}
+
+/// This entry of the log; where the log has it not, the first base that has it in its state.
+async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Option<Mark>, ArchiveError> {
+    let first = read_to_restore(|| archive.log_from(group, 0)).await?.into_iter().rfind(|first| *first <= index);
+    if let Some(first) = first
+        && let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)?
+        && let Some(mark) = Mark::of_part(&part, index)
+    {
+        return Ok(Some(mark));
+    }
+    let mut bases = read_to_restore(|| archive.bases(group)).await?;
+    bases.retain(|id| Base::index_in(id).parse::<u64>().is_ok_and(|at| at >= index));
+    for id in bases {
+        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)? {
+            return Ok(Some(Mark::of_base(&base)));
+        }
+    }
+    Ok(None)
+}
+
+/// Nothing is restored of what is lost, so an archive does not have that.
+fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+    match read {
+        Err(error) if error.is_lost() => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::archiving::fixture::{archive_in, base_at, commands_at};
+
+    #[tokio::test]
+    async fn a_log_goes_on_with_an_earlier_one_where_it_has_the_last_entry_of_that() {
+        let directory = TempDir::new().unwrap();
+        let earlier = archive_in(&directory);
+        earlier.put_log(commands_at(&[10, 20])).await.unwrap();
+        // It is in nobody's way.
+        std::fs::write(directory.path().join(earlier.name_of_log(7, 2)), "damaged").unwrap();
+        for (name, times, does) in [
+            ("as-far", vec![10, 20], true),
+            ("further", vec![10, 20, 30], true),
+            ("shorter", vec![10], false),
+            ("another", vec![10, 25, 30], false),
+        ] {
+            let later = earlier.of(name);
+            later.put_log(commands_at(&times)).await.unwrap();
+            assert_eq!(goes_on(&later, &earlier, 7).await.unwrap(), does, "{name}");
+            assert!(goes_on(&later, &earlier, 8).await.unwrap(), "there was nothing of that shard");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_base_goes_on_with_an_earlier_archive_unless_its_index_term_or_last_command_says_otherwise() {
+        let directory = TempDir::new().unwrap();
+        let (with_log, with_base) = (archive_in(&directory), archive_in(&directory).of("shop/orders/2"));
+        with_log.put_log(commands_at(&[10, 20])).await.unwrap();
+        with_base.put_base(&Base { last_command: Some((1, 20)), ..base_at(1) }).await.unwrap();
+        for (name, base, does) in [
+            ("as-far", base_at(1), true),
+            ("elected", Base { term: 2, last_command: Some((1, 20)), ..base_at(2) }, true),
+            ("further", Base { term: 2, last_command: Some((8, 90)), ..base_at(9) }, true),
+            ("shorter", base_at(0), false),
+            ("another-term", Base { term: 2, ..base_at(1) }, false),
+            ("lower-term", Base { term: 0, ..base_at(9) }, false),
+            ("only-elected", Base { term: 3, last_command: Some((0, 10)), ..base_at(2) }, false),
+        ] {
+            let later = with_log.of(name);
+            later.put_base(&base).await.unwrap();
+            for earlier in [&with_log, &with_base] {
+                assert_eq!(goes_on(&later, earlier, 7).await.unwrap(), does, "{name} after {}", earlier.cluster());
+            }
+        }
+    }
+}
