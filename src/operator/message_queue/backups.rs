@@ -25,6 +25,8 @@ use crate::{
 
 /// How late a backup may be that the schedule asked for.
 pub(super) const LATE: Duration = Duration::from_secs(3600);
+/// How long the schedule waits for each of its backups that has not ended.
+const WAITS_FOR_EACH: Duration = Duration::from_secs(24 * 3600);
 /// How long what was confirmed may wait to be archived.
 const BEHIND: Duration = Duration::from_secs(60);
 
@@ -72,8 +74,17 @@ pub(crate) async fn carry_out(
 fn due(plan: &BackupPlan, backups: &[Arc<Backup>], began: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let schedule = plan.schedule.as_ref()?;
     // One of a time that is yet to come was made while a clock was ahead, and ends no schedule.
-    let made = backups.iter().filter_map(|backup| scheduled_at(backup)).filter(|at| *at <= now);
-    let last = made.max().unwrap_or(began);
+    let made = backups.iter().filter_map(|backup| Some((scheduled_at(backup)?, &**backup)));
+    let mut made: Vec<(Timestamp, &Backup)> = made.filter(|(at, _)| *at <= now).collect();
+    made.sort_by_key(|(at, _)| std::cmp::Reverse(*at));
+    let last = made.first().map_or(began, |(at, _)| *at);
+    // Another one would share the bandwidth with these. The wait has an end, as one may hang, and grows with their number, as
+    // each may take days.
+    let is_under_way = |it: &Backup| backup::ended(it).is_none() && it.metadata.deletion_timestamp.is_none();
+    let under_way = made.iter().take_while(|(_, it)| is_under_way(it)).count();
+    if since(last, now) < WAITS_FOR_EACH.saturating_mul(u32::try_from(under_way).unwrap_or(u32::MAX)) {
+        return None;
+    }
     let mut due = schedule.next_after(last).filter(|due| *due <= now)?;
     // Those that were missed are not made up for, but for the last.
     const MOST_MISSED: usize = 100_000;
@@ -341,6 +352,27 @@ mod tests {
         let backup = scheduled(&cluster("{storage: {size: 1Gi}}"), at("2026-11-25T02:00:00Z"));
         assert_eq!(backup.name_any(), "orders-20261125-020000");
         assert_eq!(scheduled_at(&backup), Some(at("2026-11-25T02:00:00Z")));
+    }
+
+    #[test]
+    fn the_schedule_waits_for_its_backups_that_have_not_ended_but_not_for_ever() {
+        let (hourly, began) = (plan(", schedule: '0 * * * *'"), at("2026-11-20T12:00:00Z"));
+        let running = |time: &str, by_schedule: bool| {
+            let mut backup = made("running", time, by_schedule);
+            Arc::make_mut(&mut backup).status = None;
+            backup
+        };
+        let is_due = |backups: &[Arc<Backup>], now: &str| due(&hourly, backups, began, at(now)) == Some(at(now));
+        let first = || running("2026-11-21T02:00:00Z", true);
+        assert!(!is_due(&[first()], "2026-11-21T03:00:00Z") && !is_due(&[first()], "2026-11-22T01:00:00Z"));
+        assert!(is_due(&[first()], "2026-11-22T02:00:00Z"));
+        let two = [first(), running("2026-11-22T02:00:00Z", true)];
+        assert!(!is_due(&two, "2026-11-24T01:00:00Z") && is_due(&two, "2026-11-24T02:00:00Z"));
+        // One that hangs counts no more once a later one has ended.
+        assert!(is_due(&[first(), made("next", "2026-11-22T02:00:00Z", true)], "2026-11-22T03:00:00Z"));
+        let mut deleted = first();
+        Arc::make_mut(&mut deleted).metadata.deletion_timestamp = Some(Time(began));
+        assert!(is_due(&[deleted, running("2026-11-21T02:30:00Z", false)], "2026-11-21T03:00:00Z"));
     }
 
     #[test]
