@@ -364,7 +364,7 @@ spec:
                         - message: "a destination is one of s3, gcs, azure and volumeClaim; set one of them, and only one"
                           rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volumeClaim)].exists_one(it, it)"
                     encryptionSecret:
-                      description: "The Secret whose entry `encryption-key` (32 bytes or more, of any kind) all objects are encrypted with. Keep it: what\nis encrypted with a key that is lost is lost. Default: they are not encrypted."
+                      description: "The Secret whose entry `encryption-key` (16 to 4096 bytes, of any kind) all objects are encrypted with. Keep it: what\nis encrypted with a key that is lost is lost. Default: they are not encrypted."
                       maxLength: 253
                       minLength: 1
                       nullable: true

@@ -17,7 +17,7 @@ pub struct BackupSettings {
     /// The store or volume.
     pub destination: BackupDestination,
 
-    /// The Secret whose entry `encryption-key` (32 bytes or more, of any kind) all objects are encrypted with. Keep it: what
+    /// The Secret whose entry `encryption-key` (16 to 4096 bytes, of any kind) all objects are encrypted with. Keep it: what
     /// is encrypted with a key that is lost is lost. Default: they are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]

@@ -109,9 +109,13 @@ struct Secrets<'a>(Option<&'a Path>);
 
 impl Secrets<'_> {
     fn read(&self, name: &str) -> Result<Option<String>, ArchiveOpenError> {
+        Ok(self.read_by(name, |path| fs::read_to_string(path))?.map(|text| text.trim().to_owned()))
+    }
+
+    fn read_by<T>(&self, name: &str, read: impl FnOnce(&Path) -> io::Result<T>) -> Result<Option<T>, ArchiveOpenError> {
         let Some(path) = self.0.map(|directory| directory.join(name)) else { return Ok(None) };
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text.trim().to_owned())),
+        match read(&path) {
+            Ok(content) => Ok(Some(content)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(source) => Err(ArchiveOpenError::Secret { path, source }),
         }
@@ -130,14 +134,36 @@ impl Secrets<'_> {
 
     fn key(&self, encrypted: bool) -> Result<Option<Key>, ArchiveOpenError> {
         const NAME: &str = "encryption-key";
-        let Some(text) = self.read(NAME)? else {
+        let Some(bytes) = self.read_by(NAME, |path| fs::read(path))? else {
             let directory = self.0.map(Path::to_owned).unwrap_or_default();
             return if encrypted { Err(ArchiveOpenError::NoKey { directory }) } else { Ok(None) };
         };
-        let key = Key::new(text.as_bytes()).map_err(|source| {
+        // An editor or `echo` ends a text with a newline, which is no part of the key. Of other bytes each one counts.
+        let secret = std::str::from_utf8(&bytes).map_or(bytes.as_slice(), |text| text.trim().as_bytes());
+        let key = Key::new(secret).map_err(|source| {
             let path = self.0.map(|directory| directory.join(NAME)).unwrap_or_default();
             ArchiveOpenError::Key { path, source }
         })?;
         Ok(Some(key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_any_bytes_and_white_space_around_a_text_is_no_part_of_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let archive_with = |key: Option<Key>| Archive::new(destination.clone(), "shop/orders/1", key);
+        let gives = |file: &[u8], secret: &[u8]| {
+            fs::write(directory.path().join("encryption-key"), file).unwrap();
+            let read = Secrets(Some(directory.path())).key(true).unwrap();
+            archive_with(read).has_key_of(&archive_with(Some(Key::new(secret).unwrap())))
+        };
+        let binary: &[u8] = b" \xff\x00 and more than sixteen bytes\n";
+        assert!(gives(binary, binary));
+        assert!(gives(b" more than sixteen bytes\n", b"more than sixteen bytes"));
     }
 }
