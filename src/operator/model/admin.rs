@@ -224,6 +224,7 @@ impl World {
             return refused(Reason::Unavailable, "a member did not answer in time");
         }
         self.brokers.form(formation);
+        self.note_formed();
         Ok(())
     }
 
@@ -286,5 +287,68 @@ impl World {
             process.phase = Phase::Starting;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_admin_api::Member;
+    use serde_json::json;
+
+    use super::*;
+    use crate::{model::judge::CLUSTER, names::VOLUMES_FINALIZER};
+
+    /// What the judge finds where a cluster is formed after this has happened, and loses its only volume.
+    fn broken_after(happens: impl FnOnce(&mut World)) -> Vec<String> {
+        let shared = World::new(1, None);
+        let mut world = lock(&shared);
+        let resource = json!({"metadata": {"finalizers": [VOLUMES_FINALIZER]},
+            "spec": {"storage": {"reclaimPolicy": "Delete"}}, "status": {"formation": {"clusterId": "c"}}});
+        world.objects.put(CLUSTER, resource);
+        world.brokers.new_disk("volume");
+        let broker = Process {
+            ordinal: 0,
+            disk: "volume".to_owned(),
+            address: String::new(),
+            version: String::new(),
+            phase: Phase::Unformed,
+            due: 0,
+        };
+        world.brokers.start("pod", broker.clone());
+        let member = Member { ordinal: 0, uuid: world.brokers.disks["volume"].uuid.clone(), zone: None };
+        let formation = Formation {
+            cluster_id: "c".to_owned(),
+            members: vec![member],
+            default_mirrors: 1,
+            users: Vec::new(),
+            restore: None,
+        };
+        happens(&mut world);
+        // The model refuses one call in four, as the seed says.
+        assert!((0..20).any(|_| world.form(&broker, &formation).is_ok()));
+        world.brokers.lose("volume");
+        world.judge_state();
+        world.judge.broken.clone()
+    }
+
+    fn delete(world: &mut World) {
+        world.judge_end();
+        world.objects.delete(CLUSTER, &json!({})).unwrap();
+    }
+
+    #[test]
+    fn a_cluster_that_is_formed_just_after_it_was_deleted_may_end() {
+        assert_eq!(broken_after(delete), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_cluster_that_nobody_deleted_or_whose_volumes_were_to_stay_may_not_end() {
+        let lost = ["5 shards are nowhere whole any more"];
+        assert_eq!(broken_after(|_| {}), lost);
+        let retained = broken_after(|world| {
+            world.judge_retaining();
+            delete(world);
+        });
+        assert_eq!(retained, lost);
     }
 }

@@ -259,6 +259,13 @@ impl World {
         }
     }
 
+    /// A cluster has been formed. Where somebody deleted it while that call was under way, it ends as one that was there before.
+    pub(super) fn note_formed(&mut self) {
+        if self.objects.get(CLUSTER).is_some_and(is_going) {
+            self.judge_end();
+        }
+    }
+
     /// What is not yet as the spec asks for it; nothing where all is, and the status says so.
     pub(super) fn unsettled(&self) -> Option<String> {
         let cluster = self.objects.shared(CLUSTER).unwrap_or_default();
