@@ -17,6 +17,18 @@ pub(crate) fn has<K: ResourceExt>(resource: &K, finalizer: &str) -> bool {
     resource.finalizers().iter().any(|name| name == finalizer)
 }
 
+/// This very resource as the API server has it now; none where it is gone, or has the finalizer no more.
+pub(crate) async fn current<K>(resource: &K, finalizer: &str, context: &Context) -> Result<Option<K>, ReconcileError>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Debug + DeserializeOwned,
+{
+    let name = resource.name_any();
+    let api = Api::<K>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
+    let read = api.get_opt(&name).await;
+    let read = read.map_err(|source| ReconcileError::Read { what: format!("{} {name}", K::kind(&())), source })?;
+    Ok(read.filter(|it| it.uid() == resource.uid() && has(it, finalizer)))
+}
+
 /// Adds a finalizer. Gives the metadata as they are then; none where the resource is gone.
 pub(crate) async fn add<K>(
     resource: &K,

@@ -103,11 +103,7 @@ pub(crate) async fn let_go(
     let (name, namespace) = (watched.name_any(), watched.namespace().unwrap_or_default());
     let uid = watched.uid().unwrap_or_default();
     // Not as the watch has it: the policy may have been changed since, or the finalizer taken off.
-    let current = Api::<Watched<MessageQueue>>::namespaced(context.client.clone(), &namespace)
-        .get_opt(&name)
-        .await
-        .map_err(|source| ReconcileError::Read { what: format!("MessageQueue {name}"), source })?;
-    if let Some(resource) = current.filter(|it| it.uid() == watched.uid() && finalizers::has(it, VOLUMES_FINALIZER)) {
+    if let Some(resource) = finalizers::current(&*watched, VOLUMES_FINALIZER, &context).await? {
         let they_go = asks_for_deletion(&resource) && stop_brokers(&namespace, &name, &uid, &context).await?;
         let api = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &namespace);
         let claims = dereference::claims(&context, &namespace, &name).await?;

@@ -2,7 +2,6 @@
 //! already; the API server is asked only before a topic goes whose cluster stays.
 
 use ferrymq_api::{CheckedTopic, Topic};
-use kube::{Api, ResourceExt};
 
 use crate::{
     cluster_state::{self, ClusterState, Parting},
@@ -57,16 +56,6 @@ pub(crate) async fn for_removal(
         return Ok(Observed { namespace_going: true, ..Observed::default() });
     }
     Ok(read(topic, context).await)
-}
-
-/// This very resource as the API server has it now; none where it is gone.
-pub(crate) async fn current(resource: &Topic, context: &Context) -> Result<Option<Topic>, ReconcileError> {
-    let name = resource.name_any();
-    let current = Api::<Topic>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default())
-        .get_opt(&name)
-        .await
-        .map_err(|source| ReconcileError::Read { what: format!("Topic {name}"), source })?;
-    Ok(current.filter(|it| it.metadata.uid == resource.metadata.uid))
 }
 
 /// Another topic of the same name in the same cluster, where it is older.

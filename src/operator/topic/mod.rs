@@ -80,10 +80,10 @@ async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileEr
     let observed: Observed = dereference::for_removal(resource, &topic, context).await?;
     // Not as the watch has it: while the deletion waited, the policy may have been changed, or the finalizer taken off.
     let current = match observed.cluster.parting(&topic.cluster) {
-        Parting::Tell => dereference::current(resource, context).await?,
+        Parting::Tell => finalizers::current(resource, TOPIC_FINALIZER, context).await?,
         Parting::Free | Parting::Wait(_) => Some(resource.clone()),
     };
-    let Some(resource) = current.as_ref().filter(|it| finalizers::has(*it, TOPIC_FINALIZER)) else {
+    let Some(resource) = &current else {
         return Ok(Step::Done(Action::await_change()));
     };
     topic.deletion_policy = resource.spec.deletion_policy;
