@@ -132,7 +132,7 @@ pub(crate) fn plan(cluster: &Cluster) -> Plan {
     Plan {
         scale: Scale { replicas: cluster.replicas, step: Step::None },
         image: cluster.pods.image.clone().unwrap_or_else(|| "ferrymq:1".to_owned()),
-        unnamed_image: None,
+        unnamed_image: cluster.pods.image.is_none().then(|| "ferrymq:1".to_owned()),
         pull_policy: None,
         kept: None,
         trial: None,

@@ -39,7 +39,7 @@ pub(crate) struct Plan {
     pub(crate) scale: Scale,
     /// The image of new pods.
     pub(crate) image: String,
-    /// The one that pods were last made of while the spec named none.
+    /// The one that pods were last made of while the spec named none, with this plan carried out.
     pub(crate) unnamed_image: Option<String>,
     /// When it is pulled.
     pub(crate) pull_policy: Option<String>,
@@ -133,8 +133,8 @@ pub(crate) fn next(
     let size = volumes::wanted(cluster, observed);
     Plan {
         scale: scale::decide(cluster, observed),
+        unnamed_image: unnamed_image::to_note(cluster, before.as_ref(), kept.as_ref(), &image),
         image,
-        unnamed_image: before.as_ref().and_then(|before| before.unnamed_image.clone()),
         pull_policy,
         shared: recipe::shared(before.as_ref(), trial.as_ref(), observed),
         kept,

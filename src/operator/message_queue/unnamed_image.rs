@@ -2,11 +2,27 @@
 //!
 //! Why: `docs/decisions/0033-an-image-that-nobody-asks-for.md`.
 
+use ferrymq_api::Cluster;
+
 use crate::message_queue::{
+    build::input,
     dereference::Observed,
     recipe::{self, Recipe},
     restart::serves_clients,
 };
+
+/// The image to note. Pods are made of `kept`, or else anew with `image`; where that is by a spec that names none, it is theirs.
+pub(super) fn to_note(
+    cluster: &Cluster,
+    before: Option<&Recipe>,
+    kept: Option<&Recipe>,
+    image: &str,
+) -> Option<String> {
+    if cluster.pods.image.is_some() || kept.is_some_and(|kept| kept.mark != input(cluster)) {
+        return before?.unnamed_image.clone();
+    }
+    kept.map_or(Some(image), Recipe::image).map(str::to_owned)
+}
 
 /// The image to go back to, in the place of the one that pods are made of now. With `is_given_up` nobody asks for that any more.
 pub(super) fn way_back<'a>(before: &'a Recipe, is_given_up: bool, observed: &Observed) -> Option<&'a str> {

@@ -14,7 +14,7 @@ use crate::{
     error::ReconcileError,
     message_queue::{
         plan::Plan,
-        recipe::{PROOF_FILE, RECIPE_FILE, Recipe, carried, image, proof},
+        recipe::{PROOF_FILE, RECIPE_FILE, Recipe, carried, proof},
     },
     names,
 };
@@ -32,18 +32,15 @@ pub(crate) fn config_map(cluster: &Cluster, plan: &Plan, token: &str) -> Result<
             (file.clone(), Some(file))
         }
     };
-    let mark = plan.kept.as_ref().map_or_else(|| input(cluster), |kept| kept.mark.clone());
-    let is_unnamed = cluster.pods.image.is_none() && mark == input(cluster);
-    let unnamed_image = if is_unnamed { image(&template).map(str::to_owned) } else { plan.unnamed_image.clone() };
     let recipe = Recipe {
-        mark,
+        mark: plan.kept.as_ref().map_or_else(|| input(cluster), |kept| kept.mark.clone()),
         template,
         configuration: Some(configuration),
         shared: shared.clone(),
         listeners: plan.listeners.clone(),
         served: plan.trial.as_ref().map(|trial| trial.served.clone()),
         refused: plan.trial.as_ref().and_then(|trial| trial.refused.clone()),
-        unnamed_image,
+        unnamed_image: plan.unnamed_image.clone(),
     };
     let recipe = serde_json::to_string(&recipe)
         .map_err(|source| ReconcileError::Serialize { what: "what pods are made of".to_owned(), source })?;

@@ -19,7 +19,8 @@ mod unplaced;
 /// What there is after an operator with this image has written its objects.
 fn written_by(spec: &str, image: &str) -> Observed {
     let cluster = cluster(spec);
-    let plan = Plan { image: image.to_owned(), ..plan(&cluster) };
+    let unnamed_image = unnamed_image::to_note(&cluster, None, None, image);
+    let plan = Plan { image: image.to_owned(), unnamed_image, ..plan(&cluster) };
     let mut observed = Observed::default();
     let made = certificates::make(&cluster, &observed, &plan.certificates, SystemTime::now()).unwrap();
     let objects = build::objects(&cluster, &plan, &observed, &made).unwrap();
