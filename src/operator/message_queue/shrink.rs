@@ -101,10 +101,11 @@ pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, broker
     let lacks_volume = observed.claims.range(..brokers).any(|(ordinal, claim)| {
         volumes::requested(claim) == Some(size) && observed.claim_events.get(ordinal).is_some_and(|said| said.complaint)
     });
+    if !lacks_claim && !lacks_volume {
+        return false;
+    }
     let wanted = volumes::wanted(cluster, observed);
-    (lacks_claim || lacks_volume)
-        && size != wanted.bytes
-        && does_not_fit(cluster, observed, &wanted, &volumes::too_large(&wanted, observed)).is_none()
+    size != wanted.bytes && does_not_fit(cluster, observed, &wanted, &volumes::too_large(&wanted, observed)).is_none()
 }
 
 /// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown stays, as its claims
