@@ -250,9 +250,14 @@ impl World {
             if let Ok(answer) = tokio::time::timeout(PROMPT_EVERY, wait.as_mut()).await {
                 return answer;
             }
-            let touch = format!("example.com/touch={}", Timestamp::now().as_millisecond());
-            self.kubectl(&["annotate", "--overwrite", "pod/orders-0", &touch]);
+            self.prompt();
         }
+    }
+
+    /// Has the operator look at the cluster `orders` now, by a change to one of its pods.
+    pub(crate) fn prompt(&self) {
+        let touch = format!("example.com/touch={}", Timestamp::now().as_millisecond());
+        self.kubectl(&["annotate", "--overwrite", "pod/orders-0", &touch]);
     }
 
     /// Waits until the namespaces of earlier stories are gone: as long as they go, the operator has work with them.

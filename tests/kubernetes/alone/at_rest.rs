@@ -116,10 +116,10 @@ fn take_disks_used(cluster: &mut MessageQueue) -> Vec<Option<i32>> {
 async fn milliseconds_of_a_reconcile(world: &World, operator: &Pod) -> f64 {
     let reconciles = async || samples(operator).await.get(RECONCILES).copied().expect("reconciles are counted");
     let (first, before) = (reconciles().await, faults::processor_seconds(operator));
-    for touch in 0..TOUCHES {
+    for _ in 0..TOUCHES {
         // The API server tells when the operator looks: a page of its own metrics costs it time too.
         let asked = requests();
-        world.kubectl(&["annotate", "--overwrite", "pod/orders-0", &format!("example.com/touch={touch}")]);
+        world.prompt();
         until("a reconcile", READY, async || (requests() > asked).then_some(())).await;
     }
     let worked = faults::processor_seconds(operator) - before;
