@@ -12,12 +12,32 @@ fn image_of_set(observed: &Observed) -> Option<&str> {
     recipe::image(&observed.stateful_set.as_ref()?.spec.as_ref()?.template)
 }
 
+/// Three brokers serve with ferrymq:1, which no spec named.
+fn serving() -> Observed {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["new", "new", "new"], None);
+    observed
+}
+
+/// The StatefulSet has what this spec asks for, and no pod has.
+fn just_asked_for(spec: &str) -> Observed {
+    let mut observed = serving();
+    carry_out(spec, &next_of(spec, &observed, "ferrymq:1"), &mut observed);
+    observed
+}
+
+/// The StatefulSet has ferrymq:2, which the operator brought and somebody approved, and no pod has.
+fn just_approved() -> Observed {
+    let mut observed = serving();
+    let id = next_of(THREE, &observed, "ferrymq:2").update.unwrap().id;
+    carry_out(THREE, &approved_of(THREE, &observed, "ferrymq:2", Some(&id)), &mut observed);
+    observed
+}
+
 #[test]
 fn what_kubernetes_makes_anew_while_one_broker_tries_something_is_what_ran_before() {
     let typo = "{storage: {size: 1Gi}, image: 'ferrymq:typo'}";
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    carry_out(typo, &next_of(typo, &observed, "ferrymq:1"), &mut observed);
+    let mut observed = just_asked_for(typo);
     with_pods(&mut observed, ["old", "old", "old"], None);
     let plan = next_of(typo, &observed, "ferrymq:1");
     assert_eq!(plan.restart, Restart::Ask(2));
@@ -63,10 +83,7 @@ fn what_kubernetes_makes_anew_while_one_broker_tries_something_is_what_ran_befor
 
 #[test]
 fn an_upgrade_that_was_approved_is_not_taken_back_while_it_is_tried() {
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    let id = next_of(THREE, &observed, "ferrymq:2").update.unwrap().id;
-    carry_out(THREE, &approved_of(THREE, &observed, "ferrymq:2", Some(&id)), &mut observed);
+    let mut observed = just_approved();
     with_pods(&mut observed, ["old", "old", "new"], Some(&json!({})));
     let labelled = "{storage: {size: 1Gi}, podTemplate: {labels: {team: shop}}}";
     for (spec, brought) in [(THREE, "ferrymq:2"), (labelled, "ferrymq:2"), (THREE, "ferrymq:3")] {
@@ -78,9 +95,7 @@ fn an_upgrade_that_was_approved_is_not_taken_back_while_it_is_tried() {
 fn what_is_set_right_while_one_broker_tries_something_is_tried_wherever_the_writing_breaks_off() {
     let (typo, mended) =
         ("{storage: {size: 1Gi}, image: 'ferrymq:typo'}", "{storage: {size: 1Gi}, image: 'ferrymq:2'}");
-    let mut before = written_by(THREE, "ferrymq:1");
-    with_pods(&mut before, ["new", "new", "new"], None);
-    carry_out(typo, &next_of(typo, &before, "ferrymq:1"), &mut before);
+    let mut before = just_asked_for(typo);
     with_pods(&mut before, ["old", "old", "new"], Some(&no_image()));
     carry_out(typo, &next_of(typo, &before, "ferrymq:1"), &mut before);
     assert_eq!(image_of_set(&before), Some("ferrymq:1"));
@@ -155,14 +170,6 @@ const UNSIGNED: &str = "{storage: {size: 1Gi}, image: 'ferrymq:unsigned'}";
 
 const DENIED: &str = "Create Pod orders-2 in StatefulSet orders failed error: denied";
 
-/// The StatefulSet has `UNSIGNED`, and no pod has.
-fn before_unsigned() -> Observed {
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    carry_out(UNSIGNED, &next_of(UNSIGNED, &observed, "ferrymq:1"), &mut observed);
-    observed
-}
-
 /// A reconcile of `UNSIGNED` at this time of day, while orders-2 is refused so, or serves as it did.
 fn unsigned_at(time: &str, refusal: Option<&str>, observed: &mut Observed) -> Restart {
     with_pods(observed, ["old", "old", "old"], None);
@@ -182,7 +189,7 @@ fn unsigned_at(time: &str, refusal: Option<&str>, observed: &mut Observed) -> Re
 
 #[test]
 fn pods_are_made_of_what_ran_before_where_the_first_one_of_something_else_is_refused() {
-    let mut observed = before_unsigned();
+    let mut observed = just_asked_for(UNSIGNED);
     unsigned_at("11:59:00", Some("pvc data-orders-2 is being deleted"), &mut observed);
     assert_eq!(image_of_set(&observed), Some("ferrymq:unsigned"), "that passes by itself");
     unsigned_at("12:00:00", Some(DENIED), &mut observed);
@@ -198,7 +205,7 @@ fn pods_are_made_of_what_ran_before_where_the_first_one_of_something_else_is_ref
 
 #[test]
 fn what_was_refused_is_tried_again_ever_more_seldom() {
-    let mut observed = before_unsigned();
+    let mut observed = just_asked_for(UNSIGNED);
     for (refused, early, due) in [("12:00:00", "12:00:59", "12:01:00"), ("12:02:00", "12:03:59", "12:04:00")] {
         unsigned_at(refused, Some(DENIED), &mut observed);
         assert!(matches!(unsigned_at(early, None, &mut observed), Restart::Wait(why) if why.contains(DENIED)));
@@ -216,9 +223,7 @@ fn what_was_refused_is_tried_again_ever_more_seldom() {
 #[test]
 fn what_a_broker_serves_with_is_what_pods_are_made_of_from_then_on() {
     let newer = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    carry_out(newer, &next_of(newer, &observed, "ferrymq:1"), &mut observed);
+    let mut observed = just_asked_for(newer);
     with_pods(&mut observed, ["old", "old", "new"], Some(&json!({})));
     carry_out(newer, &next_of(newer, &observed, "ferrymq:1"), &mut observed);
     assert_eq!(image_of_set(&observed), Some("ferrymq:1"));
@@ -243,9 +248,7 @@ fn with_images(observed: &mut Observed, revisions: [&str; 3]) {
 
 /// `NEWER` is rolled out over ferrymq:1, which no spec named; brokers of these revisions serve.
 fn on_the_way_to_newer(revisions: [&str; 3]) -> Observed {
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
+    let mut observed = just_asked_for(NEWER);
     with_images(&mut observed, revisions);
     carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
     observed
@@ -287,10 +290,7 @@ fn brokers_do_not_go_back_to_an_image_that_all_have_left_while_nothing_was_writt
 
 #[test]
 fn an_image_that_does_not_start_goes_with_the_operator_that_brought_it() {
-    let mut observed = written_by(THREE, "ferrymq:1");
-    with_pods(&mut observed, ["new", "new", "new"], None);
-    let id = next_of(THREE, &observed, "ferrymq:2").update.unwrap().id;
-    carry_out(THREE, &approved_of(THREE, &observed, "ferrymq:2", Some(&id)), &mut observed);
+    let mut observed = just_approved();
     with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
     carry_out(THREE, &next_of(THREE, &observed, "ferrymq:2"), &mut observed);
     assert_eq!(next_of(THREE, &observed, "ferrymq:2").image, "ferrymq:2", "its operator goes on trying it");
