@@ -69,6 +69,17 @@ fn has_condition(object: &Value, kind: &str, holds: bool) -> bool {
     conditions.into_iter().flatten().any(|it| it["type"] == kind && (it["status"] == "True") == holds)
 }
 
+/// Whether the eviction of a pod counts against a budget. That of one that runs and is not ready does not where the budget says
+/// `AlwaysAllow`, or has all the healthy pods that it asks for.
+fn guards(budget: &Value, pod: &Value) -> bool {
+    if is_going(pod) || pod["status"]["phase"] == "Pending" {
+        return false;
+    }
+    let count = |field: &str| budget["status"][field].as_u64().unwrap_or_default();
+    let is_met = count("desiredHealthy") > 0 && count("currentHealthy") >= count("desiredHealthy");
+    is_ready(pod) || !(budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow" || is_met)
+}
+
 impl World {
     fn set_condition(&mut self, key: &str, kind: &str, holds: bool, reason: &str) {
         if self.objects.get(key).is_some_and(|object| !has_condition(object, kind, holds)) {
@@ -185,14 +196,16 @@ impl World {
         self.objects.set_status(BUDGET, |budget| {
             let most = budget["spec"]["maxUnavailable"].as_u64().unwrap_or_default();
             let allowed = replicas.map_or(0, |replicas| (healthy + most).saturating_sub(replicas));
-            json!({"observedGeneration": budget["metadata"]["generation"], "disruptionsAllowed": allowed})
+            let desired = replicas.unwrap_or_default().saturating_sub(most);
+            json!({"observedGeneration": budget["metadata"]["generation"], "disruptionsAllowed": allowed,
+                "currentHealthy": healthy, "desiredHealthy": desired})
         });
     }
 
-    /// Evicts a pod: one that is ready only where its budget allows it.
+    /// Evicts a pod: one that its budget guards only where that allows it.
     pub(super) fn evict(&mut self, key: &str, options: &Value) -> Result<Value, Refusal> {
-        let is_guarded = self.objects.get(key).is_some_and(|pod| is_ready(pod) && !is_going(pod));
-        if let Some(budget) = self.objects.get(BUDGET).filter(|_| is_guarded) {
+        let pod = self.objects.get(key);
+        if let Some(budget) = self.objects.get(BUDGET).filter(|budget| pod.is_some_and(|pod| guards(budget, pod))) {
             let is_current = budget["status"]["observedGeneration"] == budget["metadata"]["generation"];
             let allowed = budget["status"]["disruptionsAllowed"].as_u64().filter(|_| is_current).unwrap_or_default();
             if allowed == 0 {
@@ -415,6 +428,34 @@ impl World {
         for key in orphans {
             self.judge_garbage(&key);
             self.objects.delete(&key, &json!({})).unwrap();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::world::lock;
+
+    #[test]
+    fn a_pod_that_is_not_ready_is_evicted_as_the_policy_of_its_budget_says() {
+        for (policy, most, phase, goes) in [
+            ("AlwaysAllow", 0, "Running", true),
+            ("IfHealthyBudget", 0, "Running", false),
+            ("IfHealthyBudget", 1, "Running", true),
+            ("IfHealthyBudget", 0, "Pending", true),
+        ] {
+            let shared = World::new(1, None);
+            let mut world = lock(&shared);
+            let spec = json!({"maxUnavailable": most, "unhealthyPodEvictionPolicy": policy});
+            world.objects.put(BUDGET, json!({"metadata": {}, "spec": spec}));
+            world.objects.put(SET, json!({"metadata": {}, "spec": {"replicas": 2}}));
+            world.objects.put("pods/orders-0", json!({"metadata": {}, "status": {"phase": "Running"}}));
+            world.set_condition("pods/orders-0", "Ready", true, "");
+            world.objects.put("pods/orders-1", json!({"metadata": {}, "status": {"phase": phase}}));
+            world.control_budget();
+            assert_eq!(world.evict("pods/orders-1", &json!({})).is_ok(), goes, "{policy} {most} {phase}");
+            assert!(world.evict("pods/orders-0", &json!({})).is_err(), "{policy} {most} {phase}");
         }
     }
 }
