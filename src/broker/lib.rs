@@ -21,6 +21,7 @@
 //! | `archiving/` | what a node writes into its cluster's archive, and reads from another's |
 //! | `link/` | how nodes talk to each other |
 //! | `identity.rs` | who a node is |
+//! | `majority.rs` | how many are a majority |
 //! | `counters.rs` | what is counted as messages pass |
 //! | `data/` | its data directory: opened, looked at, and set aside where it is damaged |
 //! | `fuzz.rs` | any bytes as what other nodes say and what is kept, for `cargo xtask fuzz` |
@@ -38,6 +39,7 @@ pub mod fuzz;
 mod gateway;
 mod identity;
 mod link;
+mod majority;
 mod node;
 mod refusal;
 mod rights;

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ferrymq_core::ExchangeKind;
 use serde::{Deserialize, Serialize};
 
+use crate::majority::is_majority;
+
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeRecord {
@@ -38,7 +40,7 @@ impl ShardRecord {
     /// The nodes that are to hold it are a majority of as many as it was made with. Where most nodes were lost, others take their
     /// places as they come in; until then nothing is to be confirmed by fewer.
     pub(crate) fn has_places(&self) -> bool {
-        self.placed_on.len() * 2 > usize::from(self.mirrors)
+        is_majority(self.placed_on.len(), usize::from(self.mirrors))
     }
 }
 

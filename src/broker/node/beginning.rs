@@ -7,6 +7,7 @@ use ferrymq_replication::NodeId;
 use futures::future::join_all;
 
 use super::{Inner, lost::Remains};
+use crate::majority::is_majority;
 
 /// Whether a shard that was made with these voters is new, by what those say that would begin it now; `None` where too few do.
 fn is_new(made_with: &BTreeSet<NodeId>, said: &BTreeMap<NodeId, Option<Remains>>) -> Option<bool> {
@@ -15,7 +16,7 @@ fn is_new(made_with: &BTreeSet<NodeId>, said: &BTreeMap<NodeId, Option<Remains>>
     }
     let has_nothing = |node: &NodeId| matches!(said.get(node), Some(Some(remains)) if !remains.is_closed());
     // Each majority that may have confirmed something has one of these.
-    let are_enough = made_with.iter().filter(|node| has_nothing(node)).count() > made_with.len() / 2;
+    let are_enough = is_majority(made_with.iter().filter(|node| has_nothing(node)).count(), made_with.len());
     (are_enough || said.keys().all(has_nothing)).then_some(true)
 }
 

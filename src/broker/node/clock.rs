@@ -9,6 +9,7 @@ use ferrymq_replication::{Clock, NodeId, task};
 use tokio::time::Instant;
 
 use super::Inner;
+use crate::majority::is_majority;
 
 /// Clocks that seem to differ by fewer milliseconds count as one: what they say takes a while to come.
 const SAME: i64 = 10_000;
@@ -42,7 +43,7 @@ impl Clocks {
         ahead.sort_unstable();
         let at = |place: usize| ahead.get(place).map(|ahead| if ahead.abs() < SAME { 0 } else { *ahead });
         let middle = (at((ahead.len() - 1) / 2)?, at(ahead.len() / 2)?);
-        (ahead.len() * 2 > others.len() + 1).then_some(middle)
+        is_majority(ahead.len(), others.len() + 1).then_some(middle)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::{
     catalogue::{CATALOGUE_GROUP, Catalogue},
     identity::formed_as,
     link::{Call, Reply, ShardReport, decode, encode},
+    majority::{is_majority, majority_of},
 };
 
 /// How long a node may take to answer before it counts as out of reach.
@@ -141,7 +142,7 @@ impl ShardView {
     fn lacks_without(&self, node: u64) -> Option<(usize, usize)> {
         let lacking = self.sides.iter().map(|side| {
             let others = side.iter().filter(|other| **other != node && self.in_sync.contains(other)).count();
-            (others, side.len() / 2 + 1)
+            (others, majority_of(side.len()))
         });
         lacking.filter(|_| self.voters.len() > 1).find(|(others, majority)| others < majority)
     }
@@ -180,7 +181,7 @@ impl Led {
 
     /// A majority of each side is in sync, and so has answered lately.
     fn is_followed(&self) -> bool {
-        self.reports.iter().all(|side| side.in_sync.len() > side.voters.len() / 2)
+        self.reports.iter().all(|side| is_majority(side.in_sync.len(), side.voters.len()))
     }
 }
 

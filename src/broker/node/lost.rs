@@ -21,6 +21,7 @@ use crate::{
     catalogue::{CATALOGUE_GROUP, Command},
     gateway::refuse,
     link::{Call, Reply, decode, encode},
+    majority::is_majority,
 };
 
 /// How long a node may take to say what it has of a shard.
@@ -51,8 +52,9 @@ impl Remains {
     /// Whether a majority may vote for it, where these nodes have entries of a leader. They never do for one that has none: it came
     /// in the place of another, and began the shard once more before it was noted that this had happened.
     fn may_lead(&self, with_entries: &BTreeSet<NodeId>) -> bool {
-        let has_votes =
-            |side: &Vec<NodeId>| side.iter().filter(|node| !with_entries.contains(*node)).count() > side.len() / 2;
+        let has_votes = |side: &Vec<NodeId>| {
+            is_majority(side.iter().filter(|node| !with_entries.contains(*node)).count(), side.len())
+        };
         !self.stuck && (self.last.1 > 0 || self.sides.iter().all(has_votes))
     }
 }
@@ -61,11 +63,12 @@ impl Remains {
 /// need the vote of one that has more, and that cannot lead either. `said` is what all nodes of the cluster have.
 fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
     // Not by its own word: its copy of the catalogue may be too old to have all nodes.
-    let is_short = |side: &Vec<NodeId>| side.iter().filter(|node| said.contains_key(*node)).count() <= side.len() / 2;
+    let is_short =
+        |side: &Vec<NodeId>| !is_majority(side.iter().filter(|node| said.contains_key(*node)).count(), side.len());
     let lacks_votes = |last: (u64, u64), side: &[NodeId]| {
         let voters = side.iter().filter_map(|node| said.get(node));
         let against = voters.clone().filter(|it| it.last > last && it.sides.iter().any(is_short)).count();
-        against > 0 && voters.count() - against <= side.len() / 2
+        against > 0 && !is_majority(voters.count() - against, side.len())
     };
     let outvoted = said.iter().filter(|(_, it)| it.sides.iter().any(|side| lacks_votes(it.last, side)));
     outvoted.map(|(node, _)| *node).collect()
@@ -231,8 +234,9 @@ impl Inner {
         };
         // What has no members has not got far enough to lead.
         let sides = view.sides;
-        let is_short =
-            |side: &BTreeSet<NodeId>| side.iter().filter(|node| nodes.contains_key(*node)).count() <= side.len() / 2;
+        let is_short = |side: &BTreeSet<NodeId>| {
+            !is_majority(side.iter().filter(|node| nodes.contains_key(*node)).count(), side.len())
+        };
         Remains {
             there: is_damaged || last.is_some(),
             stuck: sides.is_empty() || sides.iter().any(is_short),

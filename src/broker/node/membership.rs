@@ -18,6 +18,7 @@ use crate::{
     catalogue::{Answer, CatalogueMachine, Command, NodeRecord, RestoredFormation, UserRecord},
     identity::{IdentityError, Membership},
     link::{self, Call, Connecting, Reply, decode, encode},
+    majority::is_majority,
     refusal::{refusal_of, unavailable},
 };
 
@@ -239,7 +240,7 @@ impl Inner {
             }
         }
         match refused {
-            Some(refused) if adopted * 2 <= nodes.len() => Err(refused),
+            Some(refused) if !is_majority(adopted, nodes.len()) => Err(refused),
             _ => Ok(()),
         }
     }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::Inner;
 use crate::{
     catalogue::{Command, NodeRecord, ShardRecord},
+    majority::is_majority,
     shard::Replica,
 };
 
@@ -50,7 +51,7 @@ impl CatalogueMembers {
     /// another node takes the place of a dead one. Whoever is new and there is filled in any case.
     fn may_follow(&self, now: &GroupView, reaches: impl Fn(NodeId) -> bool) -> bool {
         let there: Vec<NodeId> = self.voters.iter().copied().filter(|node| reaches(*node)).collect();
-        there.len() > self.voters.len() / 2
+        is_majority(there.len(), self.voters.len())
             || there.iter().any(|node| !now.voters.contains(node) && !now.learners.contains(node))
     }
 }

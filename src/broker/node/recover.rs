@@ -32,6 +32,7 @@ use crate::{
     data::{Directory, Record},
     identity::Next,
     link::{self, Call, Hello, Reply, decode, encode},
+    majority::is_majority,
 };
 
 /// How long whoever is at a node's place may take to answer, once its name is looked up.
@@ -164,7 +165,7 @@ impl Inner {
         }
         let there = others.iter().filter(|(_, _, found)| matches!(found, Found::Itself(_))).map(|(node, ..)| *node);
         let left: BTreeSet<NodeId> = there.chain([own]).collect();
-        if group.view().sides.iter().all(|side| side.intersection(&left).count() > side.len() / 2) {
+        if group.view().sides.iter().all(|side| is_majority(side.intersection(&left).count(), side.len())) {
             return Err(PlacementRefusal::Unavailable(
                 "enough brokers of this cluster are there to go on by themselves: wait until they have found each other. For \
                  single shards that lost most of their volumes there is `ferrymq ctl give-up`"
