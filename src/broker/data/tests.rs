@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     identity::{Identity, IdentityFile, Membership},
-    node::{Settings, StartError},
+    node::{Settings, StartError, fixture},
 };
 
 const DIRECTORY: &str = "/data";
@@ -26,23 +26,7 @@ const RUN: u64 = 1 << 50;
 const OPTIONS: Options = Options { segment_bytes: 4096, max_batch_bytes: 4096 };
 
 fn settings(disk: &SimulatedDisk) -> Settings {
-    Settings {
-        ordinal: 0,
-        zone: None,
-        version: "test".into(),
-        level: crate::LATEST_LEVEL,
-        directory: DIRECTORY.into(),
-        disk: Arc::new(disk.clone()),
-        journal: OPTIONS,
-        network: Arc::new(crate::Tcp),
-        peer_address: "127.0.0.1:1{ordinal}".into(),
-        token: "secret".into(),
-        memory_used: Arc::new(|| 0),
-        memory_high_water: 1 << 20,
-        archiving: None,
-        restore_from: None,
-        timing: crate::Timing::default(),
-    }
+    Settings { directory: DIRECTORY.into(), journal: OPTIONS, ..fixture::settings(disk) }
 }
 
 fn segment(number: u64) -> PathBuf {

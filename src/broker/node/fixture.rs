@@ -16,15 +16,15 @@ use crate::{
     identity::Membership,
 };
 
-/// A node that nothing keeps up.
-pub(super) async fn node() -> Arc<Inner> {
-    let settings = Settings {
+/// How a node is set up that has its data on this disk.
+pub(crate) fn settings(disk: &SimulatedDisk) -> Settings {
+    Settings {
         ordinal: 0,
         zone: None,
         version: "test".into(),
         level: crate::LATEST_LEVEL,
         directory: "/data".into(),
-        disk: Arc::new(SimulatedDisk::new(1)),
+        disk: Arc::new(disk.clone()),
         journal: Options { segment_bytes: 1 << 20, ..Options::default() },
         network: Arc::new(crate::Tcp),
         peer_address: "127.0.0.1:1{ordinal}".into(),
@@ -34,7 +34,12 @@ pub(super) async fn node() -> Arc<Inner> {
         archiving: None,
         restore_from: None,
         timing: Timing::default(),
-    };
+    }
+}
+
+/// A node that nothing keeps up.
+pub(super) async fn node() -> Arc<Inner> {
+    let settings = settings(&SimulatedDisk::new(1));
     let opened = data::open_when_free(&settings).await.unwrap();
     Inner::new(settings, opened, DiskReader::start("log-reader").unwrap())
 }

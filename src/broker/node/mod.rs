@@ -54,7 +54,7 @@ mod declared_users;
 mod deletion;
 mod distant_reads;
 #[cfg(test)]
-mod fixture;
+pub(crate) mod fixture;
 mod hand_backs;
 mod heal;
 mod held;
