@@ -7,9 +7,9 @@
 //! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
-//! that raises it, by one, once every broker is there and supports the next. Not so to level 2, which comes with the first command that
-//! needs it, nor to level 3, which comes with the first queue that may. What is new belongs to a new level,
-//! and is not written before the cluster has that:
+//! that raises it once every broker is there and supports the new one. Levels 2 and 3 are not raised to for their own sake: level 2
+//! comes with the first command that needs it, and level 3 with the first queue that may, also straight from level 1. What is new
+//! belongs to a new level, and is not written before the cluster has that:
 //!
 //! - a command of the catalogue says its own in `Command::level`;
 //! - whoever writes anything else that is new, for a shard, a snapshot or another broker, asks [`Inner::level`];
@@ -98,7 +98,7 @@ impl Inner {
         matches!(self.catalogue(|catalogue| catalogue.level > hello.level), Ok(true))
     }
 
-    /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the next.
+    /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the new one.
     pub(super) async fn raise_level(&self) {
         let known = self.catalogue(|catalogue| (catalogue.is_formed(), catalogue.level, catalogue.wants_renewal));
         let Ok((true, level, wants_renewal)) = known else { return };
