@@ -20,6 +20,7 @@
 //! | `cleaning.rs`, `rewriting.rs` | how many old segments are emptied, and how |
 //! | `log.rs`, `log_index.rs`, `kept.rs` | a group's log in the journal, and what the machine needs of it; where all that lies |
 //! | `log/storage.rs`, `log/moving.rs` | that log, as openraft reads and writes it, and what of it is written again |
+//! | `log/marks.rs`, `log/reading.rs` | its vote and its marks; how its entries are read while they may move |
 //! | `snapshot.rs`, `incoming.rs`, `state.rs` | a machine's state as a file, and as it comes in from another replica; a piece of it in memory at a time |
 //! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent |
 //! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |

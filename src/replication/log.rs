@@ -9,8 +9,12 @@
 //! nothing any more, is on the disk before the record goes. And nothing that was made of entries is written anywhere else
 //! before the journal has these entries on the disk: see [`GroupLog::on_disk`].
 
+mod marks;
 mod moving;
+mod reading;
 mod storage;
+#[cfg(test)]
+mod tests;
 
 use std::{
     io,
@@ -20,9 +24,9 @@ use std::{
     },
 };
 
-use bytes::{Bytes, BytesMut};
-use ferrymq_journal::{AppendError, Journal, Payload as RecordPayload, Position, ReadError, Record, RoomWanted};
-use ferrymq_wire::{Malformed, Write};
+use bytes::Bytes;
+use ferrymq_journal::{AppendError, Journal, Payload as RecordPayload, Position, Record, RoomWanted};
+use ferrymq_wire::Malformed;
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -30,8 +34,8 @@ use crate::{
     codec,
     damage::Failure,
     election::Patience,
-    log_index::{FORGET, FORGOTTEN, KEPT, LogIndex, OldMarks, OnDisk, PURGE, VOTE},
-    types::{Entry, GroupId, LogId, Payload, Vote, log_id},
+    log_index::{KEPT, LogIndex, OnDisk},
+    types::{GroupId, LogId},
 };
 
 /// Entries that are let go of at a time.
@@ -249,195 +253,14 @@ impl GroupLog {
         self.index().sweep(|index| self.needs(index), |dead| self.journal.release(dead));
     }
 
-    /// Writes the small records again where they lie in segments before `segment`, so that they do not hold these.
-    pub(crate) fn refresh(&self, segment: u64) -> io::Result<()> {
-        // Locked for all of it: a vote that is given meanwhile must not be followed by the one before it.
-        let mut index = self.index();
-        let OldMarks { vote, purged, forgotten } = index.old_marks(segment);
-        if let Some(vote) = vote {
-            self.write_vote(&mut index, vote, |_| ())?;
-        }
-        if let Some(purged) = purged {
-            self.write_purge(&mut index, purged, |_| ())?;
-        }
-        if let Some(forgotten) = forgotten {
-            let position = self.write(self.mark(FORGOTTEN, forgotten), |_| ())?;
-            self.release_after(position, index.marked_forgotten(position));
-        }
-        Ok(())
-    }
-
-    /// A record that says something of the log up to an entry.
-    fn mark(&self, kind: u8, upto: LogId) -> Record {
-        let mut payload = BytesMut::with_capacity(8);
-        payload.write_u64(upto.leader_id.term);
-        self.record(kind, upto.index, payload.freeze())
-    }
-
-    /// Forgets all but the vote, and how far the log went. Nobody may use the log meanwhile.
-    pub(crate) async fn forget(&self) -> io::Result<()> {
-        let (tell, told) = told();
-        let (last, mark) = {
-            let mut index = self.index();
-            let last = index.last().max(index.forgotten()).unwrap_or(log_id(0, 0));
-            // From here on, so that nothing comes behind the mark: see `begin_after`.
-            index.end();
-            (last, self.write(self.mark(FORGET, last), tell)?)
-        };
-        self.synced(told).await?;
-        // Not before: until the mark is on disk, what it forgets is there.
-        let dead = {
-            let mut index = self.index();
-            let dead = index.forget(last, mark);
-            index.release_forgotten(|position| self.journal.release(position));
-            index.end();
-            dead
-        };
-        self.release(dead);
-        Ok(())
-    }
-
     /// The index, where the log is used no more.
     pub(crate) fn into_index(self) -> LogIndex {
         self.index().hand_over()
     }
 
-    fn write_vote(
-        &self,
-        index: &mut LogIndex,
-        vote: Vote,
-        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
-    ) -> io::Result<()> {
-        let mut payload = BytesMut::with_capacity(17);
-        codec::put_vote(&mut payload, &vote);
-        let position = self.write(self.record(VOTE, 0, payload.freeze()), done)?;
-        self.release_after(position, index.voted(vote, position));
-        Ok(())
-    }
-
-    fn write_purge(
-        &self,
-        index: &mut LogIndex,
-        upto: LogId,
-        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
-    ) -> io::Result<()> {
-        let position = self.write(self.mark(PURGE, upto), done)?;
-        let mut dead = index.cut_to(upto, |entry| self.needs(entry));
-        // Most of it goes at once: on a full disk the mark may need its space. Until the mark is there, the last entry says
-        // how far the log went.
-        self.release_after(position, dead.pop().into_iter().chain(index.marked(position)));
-        self.release(dead);
-        Ok(())
-    }
-
-    /// The log begins behind a state that was installed; returns when that is on the disk.
-    pub(crate) async fn begin_after(&self, last: LogId) -> io::Result<()> {
-        let (tell, told) = told();
-        {
-            let mut index = self.index();
-            // Openraft's worker goes on with a state after its replica was stopped. By a mark behind that of what was forgotten the
-            // next start would miss a snapshot, and take all data for damaged.
-            index.in_use()?;
-            self.write_purge(&mut index, last, tell)?;
-        }
-        self.synced(told).await
-    }
-
     /// Waits until the journal has told.
     async fn synced(&self, told: oneshot::Receiver<Result<(), AppendError>>) -> io::Result<()> {
         told.await.map_err(io::Error::other)?.map_err(|error| self.failed(error))
-    }
-
-    /// The command of an entry that the machine has applied and needs. Blocks for a read of the disk where it is not in
-    /// memory.
-    pub(crate) fn command(&self, index: u64) -> io::Result<Bytes> {
-        let position = {
-            let known = self.index();
-            if let Some(Payload::Normal(command)) = known.slot(index).and_then(|slot| slot.cached.as_ref()) {
-                return Ok(command.bytes.clone());
-            }
-            known.find(index)?
-        };
-        let entry = position.map(|position| self.read_at(index, position)).transpose()?.flatten();
-        match entry.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the entry is gone"))?.payload {
-            Payload::Normal(command) => Ok(command.bytes),
-            Payload::Blank | Payload::Membership(_) => Ok(Bytes::new()),
-        }
-    }
-
-    /// An entry that lay there when it was looked up; none where it was given free since.
-    pub(crate) fn read_at(&self, index: u64, position: Position) -> io::Result<Option<Entry>> {
-        let record = self.read_record(index, position)?;
-        record.map(|record| codec::take_entry(index, record)).transpose().map_err(io::Error::other)
-    }
-
-    /// The record of an entry that lay there when it was looked up; none where it was given free since. That its segment is
-    /// gone does not say so: what is needed of a segment is written again elsewhere before that goes.
-    fn read_record(&self, index: u64, mut position: Position) -> io::Result<Option<Bytes>> {
-        loop {
-            if let Some(record) = self.read_there(position)? {
-                return Ok(Some(record));
-            }
-            #[cfg(feature = "simulation")]
-            if crate::simulation::Flaw::GoneIsFreed.is_set() {
-                return Ok(None);
-            }
-            match self.index().find(index)? {
-                Some(now) if now != position => position = now,
-                Some(Position { segment, .. }) => return Err(self.unreadable(ReadError::Gone { segment })),
-                None => return Ok(None),
-            }
-        }
-    }
-
-    /// The record at a place; none where its segment is gone. Everything else ends the node.
-    fn read_there(&self, position: Position) -> io::Result<Option<Bytes>> {
-        match self.journal.read(position) {
-            Ok(record) => Ok(Some(record)),
-            Err(ReadError::Gone { .. }) => Ok(None),
-            Err(error) => Err(self.unreadable(error)),
-        }
-    }
-
-    fn unreadable(&self, error: ReadError) -> io::Error {
-        self.failure.unreadable(&error);
-        io::Error::other(error)
-    }
-
-    /// Entries that the machine needs, from `from` to `upto`, as they go to another replica: about `limit` bytes, but
-    /// always one where there is one. Blocks for reads of the disk.
-    pub(crate) fn needed(&self, mut from: u64, upto: u64, limit: usize) -> io::Result<Vec<KeptEntry>> {
-        loop {
-            let places = self.places_needed(from, upto, limit)?;
-            let Some((last, _)) = places.last().copied() else { return Ok(Vec::new()) };
-            let entries = self.read_records(places)?;
-            if !entries.is_empty() {
-                return Ok(entries);
-            }
-            // All of these were given free since they were looked up. That says nothing of those behind them.
-            from = last + 1;
-        }
-    }
-
-    /// Where entries lie that the machine needs, as [`GroupLog::needed`] gives them. By the time that they are read they may lie
-    /// elsewhere, or be free.
-    pub(crate) fn places_needed(&self, from: u64, upto: u64, limit: usize) -> io::Result<Vec<(u64, Position)>> {
-        let index = self.index();
-        let (first, next) = index.range();
-        // In their order, for whoever asks goes on behind the last: some that the log has may be kept beside it as well.
-        let before = index.kept_from(from).take_while(|(entry, _)| *entry < first && *entry <= upto);
-        let behind = index.kept_from(from.max(next)).take_while(|(entry, _)| *entry <= upto);
-        let logged = (from.max(first)..next.min(upto.saturating_add(1))).filter(|entry| self.needs(*entry));
-        let logged = logged.filter_map(|entry| Some((entry, index.position(entry)?)));
-        let mut bytes = 0;
-        let fits = |(_, position): &(u64, Position)| {
-            let before = bytes;
-            bytes += position.length as usize;
-            before < limit
-        };
-        let places = before.chain(logged).chain(behind).take_while(fits).collect();
-        index.whole()?;
-        Ok(places)
     }
 
     /// Keeps entries that came with a snapshot, or are written again; returns when they are on disk.
@@ -467,16 +290,6 @@ impl GroupLog {
         };
         self.release(dead);
         Ok(())
-    }
-
-    /// Records of these entries, without those that were given free since.
-    pub(crate) fn read_records(&self, places: Vec<(u64, Position)>) -> io::Result<Vec<KeptEntry>> {
-        let mut entries = Vec::with_capacity(places.len());
-        for (entry, position) in places {
-            // What freed one that is gone comes after the snapshot, by the log.
-            entries.extend(self.read_record(entry, position)?.map(|record| (entry, record)));
-        }
-        Ok(entries)
     }
 
     /// What was kept is needed no more, where the machine let go of it meanwhile.
@@ -510,153 +323,4 @@ fn told() -> (impl FnOnce(Appended) + Send + 'static, oneshot::Receiver<Appended
         let _ = tell.send(result);
     };
     (tell, told)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{path::Path, pin::pin};
-
-    use ferrymq_journal::{Options, SystemDisk};
-    use ferrymq_testkit::SimulatedDisk;
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn what_comes_in_late_for_a_replica_that_was_let_go_of_holds_no_segment() {
-        let directory = tempfile::TempDir::new().unwrap();
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
-        let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
-        let late = log.clone();
-        assert!(log.into_index().is_blank());
-        assert!(late.keep(vec![(1, Bytes::from_static(b"too late"))]).await.is_err());
-        assert!(journal.segments().iter().all(|segment| segment.live_records == 0));
-    }
-
-    const ENTRIES: u64 = 20_000;
-
-    /// A machine that needs nothing, and notes how many records are live when it is asked about the last entry.
-    struct Watching(Journal, Arc<AtomicU64>);
-
-    impl Needs for Watching {
-        fn needs(&self, index: u64) -> bool {
-            if index == ENTRIES {
-                self.1.store(live_records(&self.0), Ordering::Relaxed);
-            }
-            false
-        }
-
-        fn distil(&self, _: u64, command: Bytes) -> Bytes {
-            command
-        }
-
-        fn needed_bytes(&self) -> Option<(u64, u64)> {
-            None
-        }
-    }
-
-    fn live_records(journal: &Journal) -> u64 {
-        journal.segments().iter().map(|segment| segment.live_records).sum()
-    }
-
-    /// A start takes every entry in the journal for needed until it has the machine. Beside a long backlog lie gigabytes of small
-    /// ones that are not: where all of them lie does not fit into memory, at this start or any other.
-    #[tokio::test]
-    async fn what_a_start_finds_of_no_use_is_let_go_of_as_it_is_found_and_not_gathered() {
-        let disk = Arc::new(SimulatedDisk::new(1));
-        let options = Options { segment_bytes: 1 << 20, ..Options::default() };
-        let journal = Journal::open(disk, Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
-        let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
-        log.keep((1..=ENTRIES).map(|index| (index, Bytes::from_static(b"consumed"))).collect()).await.unwrap();
-        let gathered = Arc::new(AtomicU64::new(u64::MAX));
-        log.serve(Box::new(Watching(journal.clone(), gathered.clone())), ENTRIES);
-        let gathered = gathered.load(Ordering::Relaxed);
-        assert!(gathered < ENTRIES / 2, "{gathered} were gathered");
-        assert_eq!(live_records(&journal), 0);
-    }
-
-    /// A link that breaks takes the requests along that came by it.
-    #[tokio::test]
-    async fn what_comes_in_and_is_not_waited_for_holds_no_segment() {
-        let disk = SimulatedDisk::new(1);
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
-        let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
-        let entries: Vec<KeptEntry> = vec![(1, Bytes::from_static(b"sent twice"))];
-        disk.hold_syncs();
-        let given_up = log.keep(entries.clone()).now_or_never();
-        disk.release_syncs();
-        assert!(given_up.is_none());
-        log.keep(entries).await.unwrap();
-        assert_eq!(journal.segments()[0].live_records, 1);
-    }
-
-    #[tokio::test]
-    async fn a_state_that_is_installed_late_leaves_no_mark_behind_that_of_what_was_forgotten() {
-        let disk = SimulatedDisk::new(1);
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
-        let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
-        disk.hold_syncs();
-        let mut forgets = pin!(log.forget());
-        let forgotten = futures::poll!(&mut forgets);
-        let late = log.begin_after(log_id(1, 100)).now_or_never();
-        disk.release_syncs();
-        assert!(forgotten.is_pending() && late.is_some_and(|begun| begun.is_err()));
-        forgets.await.unwrap();
-        assert!(log.begin_after(log_id(1, 100)).await.is_err());
-    }
-
-    #[tokio::test]
-    async fn entries_that_come_in_late_are_not_found_behind_what_was_forgotten() {
-        let disk = SimulatedDisk::new(1);
-        let open = || {
-            let options = Options { segment_bytes: 4096, ..Options::default() };
-            crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
-        };
-        let store = open();
-        let log = store.log(1).unwrap();
-        log.forget().await.unwrap();
-        assert!(log.keep(vec![(1, Bytes::from_static(b"too late"))]).await.is_err());
-        store.close();
-        assert!(!open().holds(1), "a snapshot that was not removed yet would stay, without its entries");
-    }
-
-    #[tokio::test]
-    async fn what_was_kept_and_is_forgotten_holds_no_segment_then_or_after_a_start() {
-        let disk = SimulatedDisk::new(1);
-        let open = || {
-            let options = Options { segment_bytes: 4096, ..Options::default() };
-            crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
-        };
-        let store = open();
-        let log = store.log(1).unwrap();
-        log.keep(vec![(1, Bytes::from_static(b"moved away"))]).await.unwrap();
-        log.forget().await.unwrap();
-        assert_eq!(live_records(&log.journal), 1, "the mark");
-        store.close();
-        assert_eq!(live_records(&open().log(1).unwrap().journal), 1, "the mark");
-    }
-
-    #[tokio::test]
-    async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_not_left_out() {
-        let directory = tempfile::TempDir::new().unwrap();
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
-        let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
-        let entries: Vec<KeptEntry> = vec![(1, Bytes::from(vec![1; 1000])), (2, Bytes::from(vec![2; 1000]))];
-        log.keep(entries.clone()).await.unwrap();
-        // As `needed` does it: where they lie is looked up first, and they are read then, without the lock.
-        let places: Vec<(u64, Position)> = log.index().kept_from(0).collect();
-        // Meanwhile their segment is cleaned, and goes.
-        for _ in 0..4 {
-            log.keep(entries.clone()).await.unwrap();
-        }
-        let oldest = log.journal.segments()[0].segment;
-        assert!(places.iter().all(|(_, position)| position.segment < oldest), "they lie elsewhere now");
-        assert!(log.read_records(places.clone()).unwrap() == entries);
-        log.release(log.index().free(1));
-        assert!(log.read_records(places).unwrap() == entries[1..], "what was given free is left out");
-    }
 }

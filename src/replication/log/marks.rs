@@ -1,0 +1,105 @@
+//! The small records of a log: the vote, and the marks that say what was purged or forgotten.
+
+use std::io;
+
+use bytes::BytesMut;
+use ferrymq_journal::{AppendError, Record};
+use ferrymq_wire::Write;
+
+use super::{GroupLog, told};
+use crate::{
+    codec,
+    log_index::{FORGET, FORGOTTEN, LogIndex, OldMarks, PURGE, VOTE},
+    types::{LogId, Vote, log_id},
+};
+
+impl GroupLog {
+    /// Writes the small records again where they lie in segments before `segment`, so that they do not hold these.
+    pub(crate) fn refresh(&self, segment: u64) -> io::Result<()> {
+        // Locked for all of it: a vote that is given meanwhile must not be followed by the one before it.
+        let mut index = self.index();
+        let OldMarks { vote, purged, forgotten } = index.old_marks(segment);
+        if let Some(vote) = vote {
+            self.write_vote(&mut index, vote, |_| ())?;
+        }
+        if let Some(purged) = purged {
+            self.write_purge(&mut index, purged, |_| ())?;
+        }
+        if let Some(forgotten) = forgotten {
+            let position = self.write(self.mark(FORGOTTEN, forgotten), |_| ())?;
+            self.release_after(position, index.marked_forgotten(position));
+        }
+        Ok(())
+    }
+
+    /// A record that says something of the log up to an entry.
+    fn mark(&self, kind: u8, upto: LogId) -> Record {
+        let mut payload = BytesMut::with_capacity(8);
+        payload.write_u64(upto.leader_id.term);
+        self.record(kind, upto.index, payload.freeze())
+    }
+
+    /// Forgets all but the vote, and how far the log went. Nobody may use the log meanwhile.
+    pub(crate) async fn forget(&self) -> io::Result<()> {
+        let (tell, told) = told();
+        let (last, mark) = {
+            let mut index = self.index();
+            let last = index.last().max(index.forgotten()).unwrap_or(log_id(0, 0));
+            // From here on, so that nothing comes behind the mark: see `begin_after`.
+            index.end();
+            (last, self.write(self.mark(FORGET, last), tell)?)
+        };
+        self.synced(told).await?;
+        // Not before: until the mark is on disk, what it forgets is there.
+        let dead = {
+            let mut index = self.index();
+            let dead = index.forget(last, mark);
+            index.release_forgotten(|position| self.journal.release(position));
+            index.end();
+            dead
+        };
+        self.release(dead);
+        Ok(())
+    }
+
+    pub(super) fn write_vote(
+        &self,
+        index: &mut LogIndex,
+        vote: Vote,
+        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
+    ) -> io::Result<()> {
+        let mut payload = BytesMut::with_capacity(17);
+        codec::put_vote(&mut payload, &vote);
+        let position = self.write(self.record(VOTE, 0, payload.freeze()), done)?;
+        self.release_after(position, index.voted(vote, position));
+        Ok(())
+    }
+
+    pub(super) fn write_purge(
+        &self,
+        index: &mut LogIndex,
+        upto: LogId,
+        done: impl FnOnce(Result<(), AppendError>) + Send + 'static,
+    ) -> io::Result<()> {
+        let position = self.write(self.mark(PURGE, upto), done)?;
+        let mut dead = index.cut_to(upto, |entry| self.needs(entry));
+        // Most of it goes at once: on a full disk the mark may need its space. Until the mark is there, the last entry says
+        // how far the log went.
+        self.release_after(position, dead.pop().into_iter().chain(index.marked(position)));
+        self.release(dead);
+        Ok(())
+    }
+
+    /// The log begins behind a state that was installed; returns when that is on the disk.
+    pub(crate) async fn begin_after(&self, last: LogId) -> io::Result<()> {
+        let (tell, told) = told();
+        {
+            let mut index = self.index();
+            // Openraft's worker goes on with a state after its replica was stopped. By a mark behind that of what was forgotten the
+            // next start would miss a snapshot, and take all data for damaged.
+            index.in_use()?;
+            self.write_purge(&mut index, last, tell)?;
+        }
+        self.synced(told).await
+    }
+}

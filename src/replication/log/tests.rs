@@ -1,0 +1,148 @@
+//! What a log keeps and lets go of, also where it comes late or is read meanwhile.
+
+use std::{path::Path, pin::pin};
+
+use ferrymq_journal::{Options, SystemDisk};
+use ferrymq_testkit::SimulatedDisk;
+use futures::FutureExt as _;
+
+use super::*;
+use crate::types::log_id;
+
+#[tokio::test]
+async fn what_comes_in_late_for_a_replica_that_was_let_go_of_holds_no_segment() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
+    let late = log.clone();
+    assert!(log.into_index().is_blank());
+    assert!(late.keep(vec![(1, Bytes::from_static(b"too late"))]).await.is_err());
+    assert!(journal.segments().iter().all(|segment| segment.live_records == 0));
+}
+
+const ENTRIES: u64 = 20_000;
+
+/// A machine that needs nothing, and notes how many records are live when it is asked about the last entry.
+struct Watching(Journal, Arc<AtomicU64>);
+
+impl Needs for Watching {
+    fn needs(&self, index: u64) -> bool {
+        if index == ENTRIES {
+            self.1.store(live_records(&self.0), Ordering::Relaxed);
+        }
+        false
+    }
+
+    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+        command
+    }
+
+    fn needed_bytes(&self) -> Option<(u64, u64)> {
+        None
+    }
+}
+
+fn live_records(journal: &Journal) -> u64 {
+    journal.segments().iter().map(|segment| segment.live_records).sum()
+}
+
+/// A start takes every entry in the journal for needed until it has the machine. Beside a long backlog lie gigabytes of small
+/// ones that are not: where all of them lie does not fit into memory, at this start or any other.
+#[tokio::test]
+async fn what_a_start_finds_of_no_use_is_let_go_of_as_it_is_found_and_not_gathered() {
+    let disk = Arc::new(SimulatedDisk::new(1));
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let journal = Journal::open(disk, Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
+    log.keep((1..=ENTRIES).map(|index| (index, Bytes::from_static(b"consumed"))).collect()).await.unwrap();
+    let gathered = Arc::new(AtomicU64::new(u64::MAX));
+    log.serve(Box::new(Watching(journal.clone(), gathered.clone())), ENTRIES);
+    let gathered = gathered.load(Ordering::Relaxed);
+    assert!(gathered < ENTRIES / 2, "{gathered} were gathered");
+    assert_eq!(live_records(&journal), 0);
+}
+
+/// A link that breaks takes the requests along that came by it.
+#[tokio::test]
+async fn what_comes_in_and_is_not_waited_for_holds_no_segment() {
+    let disk = SimulatedDisk::new(1);
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
+    let entries: Vec<KeptEntry> = vec![(1, Bytes::from_static(b"sent twice"))];
+    disk.hold_syncs();
+    let given_up = log.keep(entries.clone()).now_or_never();
+    disk.release_syncs();
+    assert!(given_up.is_none());
+    log.keep(entries).await.unwrap();
+    assert_eq!(journal.segments()[0].live_records, 1);
+}
+
+#[tokio::test]
+async fn a_state_that_is_installed_late_leaves_no_mark_behind_that_of_what_was_forgotten() {
+    let disk = SimulatedDisk::new(1);
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
+    disk.hold_syncs();
+    let mut forgets = pin!(log.forget());
+    let forgotten = futures::poll!(&mut forgets);
+    let late = log.begin_after(log_id(1, 100)).now_or_never();
+    disk.release_syncs();
+    assert!(forgotten.is_pending() && late.is_some_and(|begun| begun.is_err()));
+    forgets.await.unwrap();
+    assert!(log.begin_after(log_id(1, 100)).await.is_err());
+}
+
+#[tokio::test]
+async fn entries_that_come_in_late_are_not_found_behind_what_was_forgotten() {
+    let disk = SimulatedDisk::new(1);
+    let open = || {
+        let options = Options { segment_bytes: 4096, ..Options::default() };
+        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
+    };
+    let store = open();
+    let log = store.log(1).unwrap();
+    log.forget().await.unwrap();
+    assert!(log.keep(vec![(1, Bytes::from_static(b"too late"))]).await.is_err());
+    store.close();
+    assert!(!open().holds(1), "a snapshot that was not removed yet would stay, without its entries");
+}
+
+#[tokio::test]
+async fn what_was_kept_and_is_forgotten_holds_no_segment_then_or_after_a_start() {
+    let disk = SimulatedDisk::new(1);
+    let open = || {
+        let options = Options { segment_bytes: 4096, ..Options::default() };
+        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
+    };
+    let store = open();
+    let log = store.log(1).unwrap();
+    log.keep(vec![(1, Bytes::from_static(b"moved away"))]).await.unwrap();
+    log.forget().await.unwrap();
+    assert_eq!(live_records(&log.journal), 1, "the mark");
+    store.close();
+    assert_eq!(live_records(&open().log(1).unwrap().journal), 1, "the mark");
+}
+
+#[tokio::test]
+async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_not_left_out() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
+    let entries: Vec<KeptEntry> = vec![(1, Bytes::from(vec![1; 1000])), (2, Bytes::from(vec![2; 1000]))];
+    log.keep(entries.clone()).await.unwrap();
+    // As `needed` does it: where they lie is looked up first, and they are read then, without the lock.
+    let places: Vec<(u64, Position)> = log.index().kept_from(0).collect();
+    // Meanwhile their segment is cleaned, and goes.
+    for _ in 0..4 {
+        log.keep(entries.clone()).await.unwrap();
+    }
+    let oldest = log.journal.segments()[0].segment;
+    assert!(places.iter().all(|(_, position)| position.segment < oldest), "they lie elsewhere now");
+    assert!(log.read_records(places.clone()).unwrap() == entries);
+    log.release(log.index().free(1));
+    assert!(log.read_records(places).unwrap() == entries[1..], "what was given free is left out");
+}
