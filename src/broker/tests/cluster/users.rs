@@ -53,6 +53,21 @@ fn refused<T: std::fmt::Debug>(outcome: Result<T, Refusal>, sentence: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn guest_comes_in_only_from_this_machine_and_only_with_the_password() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let far = node.authenticate(login("guest", "guest", [10, 0, 0, 1].into())).await;
+        assert!(matches!(far, Err(LoginRefused::LoopbackOnly { .. })));
+        let wrong = node.authenticate(login("guest", "wrong", [127, 0, 0, 1].into())).await;
+        assert!(matches!(wrong, Err(LoginRefused::Credentials { .. })));
+        let unknown = node.authenticate(login("nobody", "x", [127, 0, 0, 1].into())).await;
+        assert!(matches!(unknown, Err(LoginRefused::Credentials { .. })));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_does_what_it_may_and_nothing_else() {
     in_time(async {
         let cluster = Cluster::of(1).await;
