@@ -18,7 +18,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
 };
 use kube::{
-    Api, Resource, ResourceExt,
+    Api, ResourceExt,
     api::{DynamicObject, ListParams},
     runtime::reflector::ObjectRef,
 };
@@ -40,6 +40,7 @@ use crate::{
         scale::led_to_while_stopped,
         surplus::{self, Surplus},
         volumes::is_bound,
+        writers::{without_idle_fields, without_writers},
     },
     names,
     objects::{Kind, controller},
@@ -276,6 +277,7 @@ async fn current(context: &Context, namespace: &str, name: &str) -> Result<Optio
     Api::<MessageQueue>::namespaced(context.client.clone(), namespace)
         .get_opt(name)
         .await
+        .map(|resource| resource.map(without_writers))
         .map_err(|source| ReconcileError::Read { what: format!("MessageQueue {name}"), source })
 }
 
@@ -337,7 +339,7 @@ pub(super) async fn objects(
     for some in wanted.chunks(AT_A_TIME) {
         let reads = some.iter().map(|(kind, name)| async move {
             match kind.api(&context.client, namespace).get_opt(name).await {
-                Ok(object) => Ok(object.map(|object| ((*kind, name.clone()), object))),
+                Ok(object) => Ok(object.map(|object| ((*kind, name.clone()), without_idle_fields(*kind, object)))),
                 // cert-manager is not installed. The API server says so in plain text, which is an error for `get_opt`.
                 Err(kube::Error::Api(status)) if *kind == Kind::Certificate && status.code == 404 => Ok(None),
                 Err(source) => Err(ReconcileError::Read { what: format!("{} {name}", kind.as_str()), source }),
@@ -521,12 +523,6 @@ pub(super) async fn claims(
         .into_iter()
         .filter_map(|claim| Some((names::ordinal(&prefix, &claim.name_any())?, without_writers(claim))))
         .collect())
-}
-
-/// Who wrote which field is half of an object, and would be copied with it at each look.
-fn without_writers<K: Resource>(mut object: K) -> K {
-    object.meta_mut().managed_fields = None;
-    object
 }
 
 pub(crate) fn is_ready(pod: &Pod) -> bool {

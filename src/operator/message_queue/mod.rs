@@ -41,6 +41,7 @@ mod validate;
 mod verdict;
 mod volumes;
 mod widening;
+mod writers;
 mod zones;
 
 pub(crate) use reclaim::let_go;
