@@ -13,7 +13,10 @@ use super::{
     Inner,
     hand_backs::{HandBack, HandBacks},
 };
-use crate::link::{Call, Reply, decode, encode};
+use crate::{
+    link::{Call, Reply, decode, encode},
+    majority::is_majority,
+};
 
 /// How long a node may take to say with whom it is linked.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -22,8 +25,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 type Told = BTreeMap<NodeId, Option<Vec<NodeId>>>;
 
 /// Whether those that count are a majority of the voters, on each side.
-fn is_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
-    view.sides.iter().all(|side| side.iter().filter(|node| counts(**node)).count() > side.len() / 2)
+fn has_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
+    view.sides.iter().all(|side| is_majority(side.iter().filter(|node| counts(**node)).count(), side.len()))
 }
 
 impl Inner {
@@ -58,7 +61,7 @@ impl Inner {
         if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
             return;
         }
-        let is_isolated = !is_majority(&view, |node| self.is_within_reach(node) && self.can_send_entries(node));
+        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_send_entries(node));
         let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_send_entries(*node)).collect();
         for &to in view.in_sync.iter().chain(&cut_off) {
             let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
@@ -114,9 +117,9 @@ impl Inner {
         let is_in_sync = view.in_sync.contains(&to);
         let can = match &linked {
             None => is_in_sync && if_untold,
-            Some(linked) if is_in_sync => is_majority(&view, |node| linked.contains(&node)),
+            Some(linked) if is_in_sync => has_majority(&view, |node| linked.contains(&node)),
             Some(linked) => {
-                !self.can_send_entries(to) && is_majority(&view, |node| node != self.id() && linked.contains(&node))
+                !self.can_send_entries(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
             }
         };
         told.insert(to, linked);
