@@ -25,6 +25,8 @@ pub struct SavedShard {
     pub(crate) progress: Progress,
     pub(crate) queues: Vec<(QueueId, Queue)>,
     pub(crate) left_out: Vec<(u64, Box<[u32]>)>,
+    /// Some of those entries may have only messages of deleted queues.
+    pub(crate) is_clearing: bool,
     pub(crate) gone: Gone,
     pub(crate) passing: BTreeSet<QueueId>,
 }
@@ -102,8 +104,10 @@ impl SavedShard {
             queue.save(&mut out)?;
             out.pass_on()?;
         }
-        out.fields().write_u64(self.left_out.len() as u64);
-        for (entry, requests) in &self.left_out {
+        let cleared = self.only_to_be_cleared();
+        let left_out = || self.left_out.iter().filter(|(entry, _)| !cleared.contains(entry));
+        out.fields().write_u64(left_out().count() as u64);
+        for (entry, requests) in left_out() {
             out.fields().write_u64(*entry);
             out.fields().write_u32(u32::try_from(requests.len()).unwrap_or(u32::MAX));
             requests.iter().for_each(|request| out.fields().write_u32(*request));
@@ -114,5 +118,18 @@ impl SavedShard {
             save_queues(&self.passing, out.fields());
         }
         out.pass_all()
+    }
+
+    /// Of the entries with requests that were not taken, those that have only messages of deleted queues. Nothing is written of
+    /// them: who began from a saved state has let go of them earlier, and is to write the same bytes, as a restore compares them.
+    fn only_to_be_cleared(&self) -> BTreeSet<u64> {
+        if !self.is_clearing || self.left_out.is_empty() {
+            return BTreeSet::new();
+        }
+        let mut entries: BTreeSet<u64> = self.left_out.iter().map(|(entry, _)| *entry).collect();
+        for (entry, _) in self.queues.iter().flat_map(|(_, queue)| queue.entries()) {
+            entries.remove(&entry);
+        }
+        entries
     }
 }

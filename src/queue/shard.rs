@@ -437,6 +437,7 @@ impl ShardMachine {
             progress: self.progress.clone(),
             queues: self.queues.iter().map(|(id, queue)| (*id, queue.clone())).collect(),
             left_out: left_out.collect(),
+            is_clearing: !self.clearing.is_empty(),
             gone: self.gone.clone(),
             passing: self.passing.clone(),
         }
@@ -466,7 +467,7 @@ impl ShardMachine {
             let entry = from.u64("entry")?;
             let count = from.u32("requests")?;
             let requests = (0..count).map(|_| from.u32("request")).collect::<Result<Vec<u32>, Malformed>>()?;
-            // One of a queue that was being cleared is not needed here.
+            // An earlier version wrote those of a queue that was being cleared, which are not needed here.
             if machine.entries.needs(entry) {
                 machine.entries.leave_out(entry, requests);
             }

@@ -241,6 +241,29 @@ fn a_long_queue_that_is_deleted_is_gone_at_once_and_its_entries_a_part_at_a_time
     assert_eq!(shard.machine.clearing(), None);
 }
 
+/// Else a restore finds another digest than its backup has.
+#[test]
+fn a_state_that_was_saved_while_a_queue_was_cleared_goes_on_to_the_same_bytes() {
+    let mut shard = Shard::new();
+    for _ in 0..2 {
+        shard.write(|commands| (0..CLEARED_AT_A_TIME).for_each(|_| commands.enqueue(QUEUE, &message("m"))));
+    }
+    // The first request of each comes a second time.
+    shard.apply(entry([(2, put("m")), (3, put("m"))]));
+    let to_both = |commands: &mut CommandWriter| {
+        commands.enqueue(QUEUE, &message("m"));
+        commands.enqueue(QueueId::MAX, &message("stays"));
+    };
+    shard.apply(entry([(3, to_both), (4, to_both)]));
+    shard.write(|commands| commands.delete(QUEUE));
+    let mut of_base = Shard { machine: restored(&shard.machine), log: shard.log.clone() };
+    shard.write(|commands| commands.delete(QUEUE));
+    of_base.write(|commands| commands.delete(QUEUE));
+    assert_eq!(shard.machine.left_out(2), Some(&[0_u32][..]));
+    assert_eq!(of_base.machine.left_out(3), Some(&[0_u32][..]));
+    assert_eq!(written(&of_base.machine.save()), written(&shard.machine.save()));
+}
+
 #[test]
 fn the_entry_that_deletes_a_queue_comes_to_its_end_though_a_page_is_lost() {
     let (tell, told) = mpsc::channel();
