@@ -80,7 +80,6 @@ fn due(plan: &BackupPlan, backups: &[Arc<Backup>], began: Timestamp, now: Timest
     let last = made.first().map_or(began, |(at, _)| *at);
     // Another one would share the bandwidth with these. The wait has an end, as one may hang, and grows with their number, as
     // each may take days.
-    let is_under_way = |it: &Backup| backup::ended(it).is_none() && it.metadata.deletion_timestamp.is_none();
     let under_way = made.iter().take_while(|(_, it)| is_under_way(it)).count();
     if since(last, now) < WAITS_FOR_EACH.saturating_mul(u32::try_from(under_way).unwrap_or(u32::MAX)) {
         return None;
@@ -95,6 +94,12 @@ fn due(plan: &BackupPlan, backups: &[Arc<Backup>], began: Timestamp, now: Timest
         }
     }
     Some(due)
+}
+
+/// Whether a backup is on its way to its end. One that waits for a person, as for another name, is not.
+fn is_under_way(backup: &Backup) -> bool {
+    let is_stalled = backup::condition_of(backup, ConditionType::Stalled).is_some_and(|it| it.status == "True");
+    backup::ended(backup).is_none() && !is_stalled && backup.metadata.deletion_timestamp.is_none()
 }
 
 fn scheduled_at(backup: &Backup) -> Option<Timestamp> {
@@ -370,6 +375,9 @@ mod tests {
         assert!(!is_due(&two, "2026-11-24T01:00:00Z") && is_due(&two, "2026-11-24T02:00:00Z"));
         // One that hangs counts no more once a later one has ended.
         assert!(is_due(&[first(), made("next", "2026-11-22T02:00:00Z", true)], "2026-11-22T03:00:00Z"));
+        let mut stalled = made("name-taken", "2026-11-21T02:00:00Z", true);
+        Arc::make_mut(&mut stalled).status.as_mut().unwrap().conditions[0].type_ = "Stalled".to_owned();
+        assert!(is_due(&[stalled], "2026-11-21T03:00:00Z"));
         let mut deleted = first();
         Arc::make_mut(&mut deleted).metadata.deletion_timestamp = Some(Time(began));
         assert!(is_due(&[deleted, running("2026-11-21T02:30:00Z", false)], "2026-11-21T03:00:00Z"));
