@@ -64,6 +64,8 @@ enum Found {
     Stranger,
     /// One that is empty.
     Empty,
+    /// One that has data, and does not know yet how much: it starts.
+    Opening,
     /// One that runs with another token, and does not say what it has.
     Refusing,
     /// One whose data is of another ordinal.
@@ -97,6 +99,11 @@ fn lacking(catalogue: &Catalogue, left: &BTreeSet<NodeId>, mirrors: &Mirrors) ->
         )
     });
     nothing.into_iter().chain(unmade).chain(less).collect()
+}
+
+/// Whether a node says that it has a catalogue which is not open: it names no last entry then, as one does that is empty.
+fn is_opening(reply: &Reply) -> bool {
+    matches!(reply, Reply::Shard { there: true, stuck: false, sides, .. } if sides.is_empty())
 }
 
 /// What was decided, as the catalogue is told.
@@ -183,6 +190,11 @@ impl Inner {
                         "broker {ordinal} came in since this one was there last, and may have more; ask that one"
                     ));
                 }
+                Found::Opening => {
+                    return Err(PlacementRefusal::Unavailable(format!(
+                        "broker {ordinal} is starting, and may have more than this one; try again"
+                    )));
+                }
                 Found::Refusing => {
                     return refused(format!(
                         "broker {ordinal} runs with another token than this one, and may have all its data; restart all \
@@ -227,6 +239,7 @@ impl Inner {
         let (itself, anybody) = (Hello { wanted: node, ..self.hello() }, self.hello());
         let call = Call::HasShard { shard: CATALOGUE_GROUP };
         match tokio::join!(self.ask_at(ordinal, &itself, &call), self.answer_at(ordinal, &anybody, &call)) {
+            (Some(reply), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Found::Opening,
             (Some(Reply::Shard { last, .. }), _) => Found::Itself(last),
             (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Found::Empty,
             (_, Ok(Some(_))) => Found::Stranger,
@@ -372,8 +385,39 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_replication::DiskReader;
+    use ferrymq_testkit::SimulatedDisk;
+    use tokio::net::TcpListener;
+
     use super::*;
-    use crate::{catalogue::NodeRecord, identity::Membership};
+    use crate::{
+        catalogue::NodeRecord,
+        data,
+        identity::Membership,
+        node::{Settings, fixture::settings},
+    };
+
+    #[tokio::test]
+    async fn a_node_that_has_not_opened_its_catalogue_yet_is_not_taken_for_one_that_has_nothing() {
+        // The node asks itself, with its port as the ordinal.
+        let settings = Settings { peer_address: "127.0.0.1:{ordinal}".into(), ..settings(&SimulatedDisk::new(1)) };
+        let opened = data::open_when_free(&settings).await.unwrap();
+        let node = Inner::new(settings, opened, DiskReader::start("log-reader").unwrap());
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let place = u32::from(listener.local_addr().unwrap().port());
+        node.spawn(link::listen(listener, node.clone()));
+        assert!(matches!(node.look_for(2, place).await, Found::Empty));
+
+        let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+        let (store, timing) = (node.store.clone(), node.settings.timing);
+        let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+        group.initialize(BTreeSet::from([1])).await.unwrap();
+        let mut leadership = group.leadership();
+        leadership.wait_for(|now| now.leading).await.unwrap();
+        assert!(matches!(node.look_for(1, place).await, Found::Opening));
+        assert!(matches!(node.look_for(2, place).await, Found::Opening), "it came in the place of that one");
+    }
 
     #[test]
     fn a_cluster_that_went_on_is_later_than_before_and_none_that_went_on_by_itself_is_the_same() {
