@@ -25,7 +25,7 @@ use crate::{
 /// How often a node without data asks its peers.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Ordinals that are asked. A cluster that has none of these is found by its operator only.
-const ORDINALS_ASKED: u32 = 9;
+pub(super) const ORDINALS_ASKED: u32 = 9;
 /// How long one of them may take to answer, once its name is looked up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it is looked who is at the place of a node that asks to be taken in: well within the time for which that one waits.

@@ -24,6 +24,7 @@ use tokio::{
 use super::{
     Inner, PlacementRefusal,
     lost::{Remains, most_of},
+    membership::ORDINALS_ASKED,
     phase::queues_of,
     receive::{ANOTHER_TOKEN, ANOTHER_VOLUME},
 };
@@ -165,7 +166,9 @@ impl Inner {
         let others = nodes.iter().filter(|(node, _)| **node != own);
         let others =
             others.map(|(node, ordinal)| async move { (*node, *ordinal, self.look_for(*node, *ordinal).await) });
-        let (others, became) = tokio::join!(join_all(others), self.ask_others());
+        let own_last = group.last_entry();
+        let (others, became, added) =
+            tokio::join!(join_all(others), self.ask_others(), self.added_since(nodes, own_last));
         let refused = |reason: String| Err(PlacementRefusal::Refused(reason));
         if became.is_some() {
             return refused("the cluster went on by another broker already; this one comes in again by itself".into());
@@ -179,7 +182,12 @@ impl Inner {
                     .to_owned(),
             ));
         }
-        let (mut told, own_last) = (Vec::new(), group.last_entry());
+        if let Some(ordinal) = added {
+            return refused(format!(
+                "broker {ordinal} was added since this one was there last, and may have more; ask that one"
+            ));
+        }
+        let mut told = Vec::new();
         for (_, ordinal, found) in others {
             told.push(match found {
                 Found::Itself(last) if last > own_last => {
@@ -215,6 +223,22 @@ impl Inner {
             });
         }
         Ok((left, told))
+    }
+
+    /// An ordinal that none of these nodes has, and at which one answers that may have more of the catalogue than up to this entry.
+    async fn added_since(&self, nodes: &BTreeMap<NodeId, u32>, own_last: (u64, u64)) -> Option<u32> {
+        let (hello, call) = (self.hello(), Call::HasShard { shard: CATALOGUE_GROUP });
+        let (mut unknown, mut asked) = (Vec::new(), Vec::new());
+        for ordinal in 0..ORDINALS_ASKED {
+            if nodes.values().all(|known| *known != ordinal) {
+                unknown.push(ordinal);
+                asked.push(self.ask_at(ordinal, &hello, &call));
+            }
+        }
+        let replies = join_all(asked).await;
+        let has_more =
+            |reply: &Reply| is_opening(reply) || matches!(reply, Reply::Shard { last, .. } if *last > own_last);
+        unknown.into_iter().zip(replies).find_map(|(ordinal, reply)| has_more(&reply?).then_some(ordinal))
     }
 
     /// Asks these nodes what they have of these shards.

@@ -116,6 +116,29 @@ async fn two_brokers_that_are_left_of_five_go_on_with_what_either_has() {
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_was_away_does_not_go_on_without_one_that_was_added_meanwhile() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        cluster.all_healthy().await;
+        cluster.stop(0).await;
+        cluster.ports.push(cluster.ports[0] + 3);
+        cluster.nodes.push(None);
+        cluster.start(3).await;
+        cluster.all_serve().await;
+        // It leads nothing then, and tells the first one nothing of itself.
+        cluster.stop(3).await;
+        cluster.lose_data(1).await;
+        cluster.lose_data(2).await;
+        cluster.start(3).await;
+        cluster.start(0).await;
+        let refusal = cluster.node(0).recover(true).await.unwrap_err().to_string();
+        assert!(refusal.starts_with("broker 3 was added since"), "{refusal}");
+        cluster.node(3).recover(true).await.unwrap();
+    })
+    .await;
+}
+
 /// Else it would be done at some later start, when the others may be back for long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_person_decided_is_done_at_once_though_nobody_waits_for_the_answer() {
