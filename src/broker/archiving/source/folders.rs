@@ -42,6 +42,16 @@ pub(crate) async fn find_in(
             }
             _ => find(archive, target, allow_partial).await,
         };
+        // Each shard is archived by its own leader, and the catalogue's may be the last that gets to it.
+        if matches!(found, Err(SourceError::Nothing(_)))
+            && read_to_restore(|| archive.groups()).await?.iter().any(|group| *group != CATALOGUE_GROUP)
+        {
+            return Err(SourceError::Catalogue(format!(
+                "the archive in {} has shards and no catalogue, and makes no cluster; name an earlier folder where what \
+                 that has is wanted, as spec.restoreFrom.cluster of a new MessageQueue or by --cluster",
+                archive.cluster()
+            )));
+        }
         match found {
             Err(error) if error.is_elsewhere() => why = if tried == 0 { error } else { why },
             // Who names a backup has chosen.
@@ -123,6 +133,24 @@ mod tests {
         std::fs::remove_file(directory.path().join(second.name_of_cluster())).unwrap();
         let error = latest().await.map(|_| ()).unwrap_err();
         assert!(matches!(error, SourceError::Archive(_)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_folder_with_shards_and_no_catalogue_is_not_passed_over_for_an_earlier_one() {
+        let directory = TempDir::new().unwrap();
+        let earlier = archive_in(&directory);
+        let (later, both) = (earlier.of("shop/orders/2"), earlier.of("shop/orders"));
+        formed_at(10, &earlier).await;
+        let record = ClusterRecord { cluster_id: "d".to_owned(), name: "orders".to_owned(), began_at: 1000 };
+        later.put_cluster(&record).await.unwrap();
+        assert_eq!(folder_taken(&both, &RestoreTarget::Latest).await.unwrap(), earlier.cluster());
+        later.put_log(commands_at(&[1500])).await.unwrap();
+        for target in [RestoreTarget::Latest, RestoreTarget::Time(2000)] {
+            let error = folder_taken(&both, &target).await.unwrap_err();
+            assert!(error.to_string().contains("shop/orders/2 has shards and no catalogue"), "{error}");
+            assert_eq!(folder_taken(&earlier, &target).await.unwrap(), earlier.cluster());
+        }
+        assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster());
     }
 
     #[tokio::test]
