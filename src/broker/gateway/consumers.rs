@@ -29,6 +29,9 @@ use crate::{
 const WINDOW: Window = Window { deliveries: 1024, bytes: 1 << 20 };
 /// Bytes of the window that any consumer has, however many there are.
 const LEAST_BYTES: u64 = 16 << 10;
+/// Bytes that a delivery takes beside its message, about: while it waits for room on its channel, or as frames with the tag of its
+/// consumer. That is thirty times what an empty message has.
+pub(super) const DELIVERY_BYTES: u64 = 512;
 /// A consumer has one of so many parts of the memory that others have left for windows. So the first ones have large windows,
 /// and all together never more than there is, but for the least.
 const PARTS: u64 = 16;
@@ -194,6 +197,8 @@ impl Consumers {
         let bytes = (left / PARTS).min(WINDOW.bytes);
         // Another one may come at the same time, and take it.
         let has_more = bytes > LEAST_BYTES && memory.try_take(bytes);
+        let bytes = if has_more { bytes } else { LEAST_BYTES };
+        let deliveries = u32::try_from(bytes / DELIVERY_BYTES).unwrap_or(u32::MAX).min(WINDOW.deliveries);
         let mut state = self.state();
         state.last += 1;
         let consumer = state.last;
@@ -201,7 +206,7 @@ impl Consumers {
             queue: new.queue.get(),
             consumer,
             prefetch: new.prefetch,
-            window: Window { bytes: if has_more { bytes } else { LEAST_BYTES }, ..WINDOW },
+            window: Window { deliveries, bytes },
             priority: new.priority,
             exclusive: new.exclusive,
         };

@@ -166,6 +166,17 @@ fn many_consumers_have_small_windows_and_get_all_the_same() {
     assert_eq!(windows.taken(), 0);
 }
 
+/// Else a thousand empty messages fit into it, and take twenty times its memory as they wait for a client.
+#[test]
+fn a_small_window_has_few_deliveries() {
+    let consumers = Consumers::new(Memory::new(0));
+    let consumer = consumer(&consumers, QueueId::MIN);
+    let window = consumers.claims(1, 1, 1).unwrap().attachments[0].window;
+    assert_eq!(window, Window { deliveries: 32, bytes: LEAST_BYTES });
+    deliver(&consumers, consumer, 0, window.deliveries);
+    assert!(consumers.passed_on(consumer, window.deliveries).is_some(), "its leader waits for that");
+}
+
 #[test]
 fn a_window_that_is_kept_stays_taken_when_its_consumer_has_gone() {
     let windows = Memory::new(64 * WINDOW.bytes);
