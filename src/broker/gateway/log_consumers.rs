@@ -13,11 +13,14 @@ use ferrymq_core::{ConsumerId, Delivery, DeliveryId, Event, EventSender, LogFilt
 use ferrymq_queue::{QueueId, decode_message};
 use tokio::{sync::Semaphore, task::AbortHandle};
 
-use super::{LogKeys, apart::apart};
+use super::{LogKeys, apart::apart, consumers::DELIVERY_BYTES};
 use crate::{node::Inner, shard::LogBatch};
 
 /// A log that could not be read is tried again after so long.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Deliveries that are sent at a time without memory for more than their messages: as many as the least window of a queue's
+/// consumer has.
+const FEW: usize = 32;
 
 /// The consumers of logs of one session. They end when it is dropped.
 #[derive(Debug, Default)]
@@ -263,14 +266,18 @@ impl Task {
         self.may_send = true;
     }
 
-    /// Sends what there is credit for; false where nobody listens any more.
+    /// Sends what there is credit and memory for; false where nobody listens any more.
     fn send(&mut self) -> bool {
         let flow = self.flow.clone();
         self.may_send = false;
         // Nobody else takes of it.
-        let more = flow.credit.available_permits().min(self.read.len() - 1);
+        let mut more = flow.credit.available_permits().min(self.read.len() - 1);
+        let mut bytes = (more + 1).saturating_sub(FEW) as u64 * DELIVERY_BYTES;
+        if bytes > 0 && !self.memory.try_take(bytes) {
+            (more, bytes) = (FEW - 1, 0);
+        }
         flow.credit.forget_permits(more);
-        let (mut deliveries, mut bytes) = (Vec::with_capacity(more + 1), 0);
+        let mut deliveries = Vec::with_capacity(more + 1);
         for (number, message) in self.read.drain(..=more) {
             bytes += message.len() as u64;
             // Offsets count from 0.

@@ -350,6 +350,23 @@ async fn readers_that_take_nothing_have_a_budget_and_leave_others_their_turn() {
     .await;
 }
 
+/// Thousands of readers may each have the same thousand wait for their client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deliveries_of_small_messages_take_more_of_the_budget_than_their_bytes() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let memory = cluster.node(0).memory();
+        let (mut publisher, stuck) = (cluster.client(0).await, cluster.client(0).await);
+        publisher.session.declare_queue(log("l", LogDeclaration::default())).await.unwrap();
+        publisher.fill("l", 0..200).await;
+        stuck.read("l", 200, LogPosition::First).await;
+        until("they are counted", || memory.taken() > 200 * 256).await;
+        drop(stuck);
+        until("all is given back", || memory.taken() == 0).await;
+    })
+    .await;
+}
+
 /// Else readers would have all the memory in the end, and each of them would wait for more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_gets_what_it_has_waited_for_also_where_its_log_has_grown_meanwhile() {
