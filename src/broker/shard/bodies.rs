@@ -47,14 +47,15 @@ impl Bodies {
         self.entries.contains_key(&entry)
     }
 
-    /// A message, where its entry is in memory.
+    /// A message, where its entry is in memory. Not one that was emptied: the state may have it still where the entry came from
+    /// elsewhere, and the log that settled it did not. Its consumer would hold it, and never get it to settle.
     pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Place) -> Option<Bytes> {
         let body = self.entries.get_mut(&place.entry)?;
         if let State::Closed(bytes) = &body.state {
             body.state = State::Opened(machine.open(place.entry, bytes.clone()));
         }
         match &body.state {
-            State::Opened(opened) => opened.message(queue, place.ordinal).cloned(),
+            State::Opened(opened) => opened.message(queue, place.ordinal).filter(|bytes| !bytes.is_empty()).cloned(),
             State::Closed(_) => None,
         }
     }

@@ -450,6 +450,19 @@ fn queues_whose_messages_are_read_take_turns_and_one_that_is_nowhere_is_passed_o
 }
 
 #[test]
+fn a_message_that_was_emptied_elsewhere_is_passed_over_and_takes_no_room_of_a_consumer() {
+    let told = Arc::new(Told::default());
+    // Another replica has settled the first message, and written the entry again without it.
+    let (mut other, entries) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
+    apply(&mut other, 2, |commands| commands.accept(QUEUE, &[1]));
+    let distilled = other.distil(1, entries[0].clone());
+    let (mut state, _) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
+    state.attach(2, &attachment(7)).unwrap();
+    state.read(1, vec![(1, Some(distilled))]);
+    assert_eq!(*told.delivered.lock().unwrap(), [(2, 2, false)]);
+}
+
+#[test]
 fn nothing_is_purged_before_it_is_known_what_consumers_hold() {
     let mut state = ShardState::new(1, Arc::new(Told::default()), None);
     apply(&mut state, 1, |commands| commands.enqueue(QUEUE, &message(1)));
