@@ -39,7 +39,8 @@ struct State {
     cut: BTreeSet<(u32, u32)>,
     /// Who cannot connect, and to whom.
     barred: BTreeSet<(u32, u32)>,
-    slow: BTreeMap<(u32, u32), Duration>,
+    /// The least and the most by which a link takes longer.
+    slow: BTreeMap<(u32, u32), (Duration, Duration)>,
     /// Bytes a second that each connection carries in each direction; no limit where there is none.
     bandwidth: Option<u64>,
     /// The same, of links that carry less than the others.
@@ -99,9 +100,9 @@ impl Links {
         !self.0.state().barred.is_empty()
     }
 
-    /// What `from` sends to `to` takes so much longer.
-    pub(crate) fn slow_down(&self, from: u32, to: u32, by: Duration) {
-        self.0.state().slow.insert((from, to), by);
+    /// What `from` sends to `to` takes longer, by something between these.
+    pub(crate) fn slow_down(&self, from: u32, to: u32, least: Duration, most: Duration) {
+        self.0.state().slow.insert((from, to), (least, most));
     }
 
     /// Each connection from `from` to `to` carries no more than so many bytes a second.
@@ -174,10 +175,10 @@ impl Shared {
         let mut state = self.state();
         let usual = if state.chance.one_in(30) { state.chance.millis(2, 20) } else { state.chance.millis(0, 2) };
         match state.slow.get(&(from, to)).copied() {
-            Some(slow) => {
+            Some((least, most)) => {
                 state.touched += 1;
-                let most = u64::try_from(slow.as_millis()).unwrap_or(u64::MAX);
-                usual + state.chance.millis(0, most)
+                let spread = u64::try_from(most.saturating_sub(least).as_millis()).unwrap_or(u64::MAX);
+                usual + least + state.chance.millis(0, spread)
             }
             None => usual,
         }

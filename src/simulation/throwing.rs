@@ -239,7 +239,7 @@ impl World {
                     .tell(format_args!("{fault:?}: {ordinal} to {other} takes up to {by:?} longer, for {lasting:?}"));
                 self.reach.disturb(ordinal);
                 self.reach.disturb(other);
-                self.links.slow_down(ordinal, other, by);
+                self.links.slow_down(ordinal, other, Duration::ZERO, by);
                 return ends(lasting, End::Heal(vec![ordinal, other], self.links.touched(), fault));
             }
             Fault::Narrow => {

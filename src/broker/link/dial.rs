@@ -19,6 +19,7 @@ use super::{
     Connecting, Network, Receive, Stream,
     connection::{Asked, Outgoing, write},
     frame::{self, Hello, Kind},
+    pings::{PING, Pings},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,7 +32,6 @@ const QUESTION_LOOKUP_TIMEOUT: Duration = Duration::from_secs(16);
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(2);
 /// A node that is not there is tried again this often.
 const RETRY: Duration = Duration::from_millis(100);
-const PING: Duration = Duration::from_millis(500);
 /// A connection on which nothing came for so long is given up.
 const SILENCE: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 << 10;
@@ -48,6 +48,7 @@ pub(super) const WORK: usize = 2;
 struct Open {
     out: Outgoing,
     asked: Arc<Asked>,
+    pings: Arc<Pings>,
     /// That of the node at the other end.
     level: u32,
 }
@@ -104,6 +105,12 @@ impl Peer {
     /// Whether the lane of entries is open. That says nothing of the disk at the other end: pings do not wait for it.
     pub(crate) fn carries_entries(&self) -> bool {
         self.is_open(BULK)
+    }
+
+    /// Whether the lane of heartbeats is open, and all of its pings have taken longer than this for some seconds.
+    pub(crate) fn is_slower_than(&self, limit: Duration) -> bool {
+        let slot = self.lanes[CONTROL].lock().unwrap_or_else(PoisonError::into_inner);
+        slot.as_ref().is_some_and(|open| open.pings.are_slower_than(limit))
     }
 
     fn is_open(&self, lane: usize) -> bool {
@@ -266,16 +273,16 @@ async fn connect(connecting: Connecting<'_>, address: &str, hello: &Hello) -> io
 async fn serve<R: Receive>(theirs: &Hello, socket: Stream, slot: &Slot, receiver: Option<&R>) -> io::Error {
     let (Stream { mut input, output }, node) = (socket, theirs.node);
     let (out, waiting) = Outgoing::new();
-    let asked = Arc::new(Asked::default());
+    let (asked, pings) = (Arc::new(Asked::default()), Arc::new(Pings::default()));
     let put = |open| *slot.lock().unwrap_or_else(PoisonError::into_inner) = open;
-    put(Some(Open { out: out.clone(), asked: asked.clone(), level: theirs.level }));
+    put(Some(Open { out: out.clone(), asked: asked.clone(), pings: pings.clone(), level: theirs.level }));
     if let Some(receiver) = receiver {
         receiver.reachable(node, true);
     }
     let error = tokio::select! {
         biased;
         written = write(output, waiting) => written.err().unwrap_or_else(|| io::ErrorKind::BrokenPipe.into()),
-        error = read_answers(&mut input, &out, &asked) => error,
+        error = read_answers(&mut input, &out, &asked, &pings) => error,
     };
     put(None);
     // Behind that: nobody asks over this connection any more.
@@ -286,7 +293,12 @@ async fn serve<R: Receive>(theirs: &Hello, socket: Stream, slot: &Slot, receiver
     error
 }
 
-async fn read_answers(input: &mut (impl AsyncReadExt + Unpin), out: &Outgoing, asked: &Asked) -> io::Error {
+async fn read_answers(
+    input: &mut (impl AsyncReadExt + Unpin),
+    out: &Outgoing,
+    asked: &Asked,
+    pings: &Pings,
+) -> io::Error {
     let mut buffer = BytesMut::new();
     let mut ticks = interval(PING);
     let (mut heard, mut taken) = (Instant::now(), 0);
@@ -303,6 +315,7 @@ async fn read_answers(input: &mut (impl AsyncReadExt + Unpin), out: &Outgoing, a
                     return io::ErrorKind::TimedOut.into();
                 }
                 out.send(Kind::Ping, 0, Bytes::new());
+                pings.sent();
             }
             read = input.read_buf(&mut buffer) => match read {
                 Ok(0) => return io::ErrorKind::UnexpectedEof.into(),
@@ -317,6 +330,7 @@ async fn read_answers(input: &mut (impl AsyncReadExt + Unpin), out: &Outgoing, a
                     Kind::Refusal => {
                         asked.answer(frame.number, Err(String::from_utf8_lossy(&frame.content).into_owned()));
                     }
+                    Kind::Pong => pings.answered(),
                     _ => {}
                 },
                 Ok(None) => break,
@@ -341,13 +355,13 @@ pub(crate) async fn ask(found: Connecting<'_>, address: &str, hello: &Hello, req
     let exchange = async {
         let (Stream { mut input, output }, _) = connect(found, address, hello).await?;
         let (out, waiting) = Outgoing::new();
-        let asked = Arc::new(Asked::default());
+        let (asked, pings) = (Arc::new(Asked::default()), Pings::default());
         let (number, answer) = asked.ask();
         out.send(Kind::Call, number, request);
         tokio::select! {
             biased;
             written = write(output, waiting) => Err(written.err().unwrap_or_else(|| io::ErrorKind::BrokenPipe.into())),
-            error = read_answers(&mut input, &out, &asked) => Err(error),
+            error = read_answers(&mut input, &out, &asked, &pings) => Err(error),
             answer = answer.wait() => answer.map_err(io::Error::other),
         }
     };

@@ -9,6 +9,7 @@
 //! | `connection.rs` | an open connection: frames out and in, pings |
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
 //! | `dial.rs` | connections to one other node, kept up |
+//! | `pings.rs` | how long the pings of a connection take |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
 
@@ -18,6 +19,7 @@ mod dial;
 mod frame;
 mod listen;
 mod network;
+mod pings;
 
 use std::{
     collections::HashMap,

@@ -55,9 +55,23 @@ impl Reach {
 }
 
 impl Inner {
-    /// Whether this node and another one are connected to each other now, this one by all lanes. Leadership is given by this.
+    /// Whether this node and another one are connected to each other now, this one by all lanes, and not slowly. Leadership is
+    /// given by this.
     pub(super) fn is_linked(&self, node: NodeId) -> bool {
-        self.links.peer(node).is_some_and(|peer| peer.is_whole()) && self.reach.is_connected(node)
+        self.links.peer(node).is_some_and(|peer| peer.is_whole())
+            && self.reach.is_connected(node)
+            && !self.is_slow_to(node)
+    }
+
+    /// Whether the network alone makes the answers of a node too late for a heartbeat: the Raft library waits for one only until
+    /// the next is due.
+    fn is_slow_to(&self, node: NodeId) -> bool {
+        self.links.peer(node).is_some_and(|peer| peer.is_slower_than(self.settings.timing.heartbeat))
+    }
+
+    /// Whether a node can be led from here: it gets entries, and its answers can renew a lease. This node itself counts.
+    pub(super) fn can_lead(&self, node: NodeId) -> bool {
+        self.can_send_entries(node) && !self.is_slow_to(node)
     }
 
     /// Whether entries that are sent to a node can come there. This node itself counts.

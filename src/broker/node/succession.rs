@@ -47,7 +47,7 @@ impl Inner {
         }
     }
 
-    /// Hands a group to the preferred node, or to any where no majority is within reach here and can be sent entries. Only to
+    /// Hands a group to the preferred node, or to any where no majority is within reach and can be led from here. Only to
     /// one that is linked with a majority: another would not be elected, or would hand it on again.
     async fn move_leader<M: Machine>(
         &self,
@@ -61,8 +61,8 @@ impl Inner {
         if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
             return;
         }
-        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_send_entries(node));
-        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_send_entries(*node)).collect();
+        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_lead(node));
+        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_lead(*node)).collect();
         for &to in view.in_sync.iter().chain(&cut_off) {
             let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
             let hand_back = HandBack { shard: group.id(), term: view.leadership.term, to, run: self.run_told_by(to) };
@@ -76,7 +76,7 @@ impl Inner {
                     tracing::warn!(
                         shard = group.id(),
                         to,
-                        "the links between this broker and most mirrors do not fully work: another one is to lead"
+                        "the links between this broker and most mirrors are slow or do not fully work: another one is to lead"
                     );
                 } else {
                     hand_backs.note(hand_back);
@@ -105,8 +105,8 @@ impl Inner {
 
     /// Whether a node is in sync, and linked with a majority. `if_untold` stands for the latter where the node does not say it.
     ///
-    /// One that can be sent no entries needs a majority without this node, which has more than it and does not vote for it. It
-    /// refuses to take over, but the heartbeats end, and the others elect one of them.
+    /// One that cannot be led from here needs a majority without this node, which may have more than it, and then does not vote
+    /// for it. It refuses to take over in that case, but the heartbeats end, and the others elect one of them.
     async fn can_follow<M: Machine>(&self, group: &Group<M>, to: NodeId, if_untold: bool, told: &mut Told) -> bool {
         let linked = match told.get(&to).cloned() {
             Some(linked) => linked,
@@ -119,7 +119,7 @@ impl Inner {
             None => is_in_sync && if_untold,
             Some(linked) if is_in_sync => has_majority(&view, |node| linked.contains(&node)),
             Some(linked) => {
-                !self.can_send_entries(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
+                !self.can_lead(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
             }
         };
         told.insert(to, linked);

@@ -56,3 +56,75 @@ fn no_calm_is_promised_while_a_broker_cannot_connect_though_another_fault_has_en
     };
     on_own_thread(1, None, story).unwrap();
 }
+
+async fn pass_seconds(world: &mut World, seconds: u64) {
+    let until = Instant::now() + Duration::from_secs(seconds);
+    while Instant::now() < until {
+        world.pass(LOOK).await.unwrap();
+    }
+}
+
+/// Three brokers, each of which leads its share.
+async fn balanced() -> World {
+    let (plan, story) = (Plan { brokers: 3, extra: None }, Story::new(Instant::now()));
+    let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
+    pass_seconds(&mut world, 20).await;
+    assert!(shards_led(&world).iter().all(|led| *led > 0));
+    world
+}
+
+fn shards_led(world: &World) -> Vec<u64> {
+    world.up().iter().map(|(_, node)| node.statistics().shards.led).collect()
+}
+
+fn elections_won(world: &World) -> Vec<u64> {
+    world.up().iter().map(|(_, node)| node.statistics().shards.elections_won).collect()
+}
+
+/// Every answer between this broker and the two others comes too late for a heartbeat.
+fn delay_links_of(world: &World, ordinal: u32) {
+    let (least, most) = (Duration::from_millis(200), Duration::from_millis(250));
+    for other in [(ordinal + 1) % 3, (ordinal + 2) % 3] {
+        world.links.slow_down(ordinal, other, least, most);
+        world.links.slow_down(other, ordinal, least, most);
+    }
+}
+
+#[test]
+fn a_leader_with_a_slow_network_hands_over_and_gets_nothing_back_until_that_is_mended() {
+    let story = || async {
+        let mut world = balanced().await;
+        let all: u64 = shards_led(&world).iter().sum();
+        let slow = world.up().iter().position(|(_, node)| node.statistics().leads_catalogue).unwrap();
+
+        delay_links_of(&world, u32::try_from(slow).unwrap());
+        pass_seconds(&mut world, 25).await;
+        let (led, won) = (shards_led(&world), elections_won(&world));
+        assert_eq!((led[slow], led.iter().sum::<u64>()), (0, all));
+        assert!(world.up().iter().enumerate().all(|(ordinal, (_, node))| ordinal == slow || node.is_ready()));
+        pass_seconds(&mut world, 30).await;
+        assert_eq!(elections_won(&world), won);
+
+        world.links.heal();
+        pass_seconds(&mut world, 20).await;
+        assert!(shards_led(&world)[slow] > 0);
+    };
+    on_own_thread(1, None, story).unwrap();
+}
+
+#[test]
+fn leadership_does_not_go_round_where_all_links_are_slow() {
+    let story = || async {
+        let mut world = balanced().await;
+        (0..3).for_each(|ordinal| delay_links_of(&world, ordinal));
+        pass_seconds(&mut world, 25).await;
+        let won = elections_won(&world);
+        pass_seconds(&mut world, 30).await;
+        assert_eq!(elections_won(&world), won);
+
+        world.links.heal();
+        pass_seconds(&mut world, 20).await;
+        assert!(world.is_whole().await);
+    };
+    on_own_thread(1, None, story).unwrap();
+}

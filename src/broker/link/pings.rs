@@ -1,0 +1,85 @@
+//! How long the pings of a connection take. They wait for no disk, so they tell a slow network from a slow disk.
+
+use std::{
+    collections::VecDeque,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+/// How often a ping goes out.
+pub(super) const PING: Duration = Duration::from_millis(500);
+/// So many pings on end make a connection slow. They are counted and not timed: a node that was held up has missed only a few.
+const COUNTED: usize = 10;
+
+/// The last pings of one connection. They have no numbers, and are answered in their order.
+#[derive(Default)]
+pub(super) struct Pings(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    last_sent: Option<Instant>,
+    unanswered: u32,
+    /// Those of the last ones that were answered.
+    round_trips: VecDeque<Duration>,
+}
+
+impl Pings {
+    /// One goes out now.
+    pub(super) fn sent(&self) {
+        let mut state = self.state();
+        state.last_sent = Some(Instant::now());
+        state.unanswered = state.unanswered.saturating_add(1);
+    }
+
+    /// The earliest one that had no answer has got it now.
+    pub(super) fn answered(&self) {
+        let mut state = self.state();
+        let (Some(last_sent), Some(later)) = (state.last_sent, state.unanswered.checked_sub(1)) else { return };
+        state.unanswered = later;
+        if state.round_trips.len() == COUNTED {
+            state.round_trips.pop_front();
+        }
+        state.round_trips.push_back(last_sent.elapsed() + PING * later);
+    }
+
+    /// Whether each of the last ones took longer than this.
+    pub(super) fn are_slower_than(&self, limit: Duration) -> bool {
+        self.state().round_trips.iter().filter(|took| **took > limit).count() == COUNTED
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_millis(200);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_slow_after_many_late_answers_on_end_and_until_one_is_in_time() {
+        let pings = Pings::default();
+        pings.sent();
+        advance(PING).await;
+        // Each answer comes just after the next ping has gone out.
+        for _ in 0..COUNTED {
+            assert!(!pings.are_slower_than(LIMIT));
+            pings.sent();
+            pings.answered();
+            advance(PING).await;
+        }
+        assert!(pings.are_slower_than(LIMIT));
+        pings.answered();
+        assert!(pings.are_slower_than(LIMIT));
+        pings.sent();
+        advance(LIMIT / 2).await;
+        pings.answered();
+        assert!(!pings.are_slower_than(LIMIT));
+    }
+}
