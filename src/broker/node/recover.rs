@@ -61,8 +61,8 @@ pub struct Recovery {
 enum Found {
     /// That node, and the last entry of its catalogue's log: term and index.
     Itself((u64, u64)),
-    /// Another one of the cluster, with data.
-    Stranger,
+    /// Another one of the cluster, with data, and the last entry of its catalogue's log: it came later, or was there before.
+    Stranger((u64, u64)),
     /// One that is empty.
     Empty,
     /// One that has data, and does not know yet how much: it starts.
@@ -193,7 +193,7 @@ impl Inner {
                 Found::Itself(last) if last > own_last => {
                     return refused(format!("broker {ordinal} has more than this one; ask that one"));
                 }
-                Found::Stranger => {
+                Found::Stranger(last) if last > own_last => {
                     return refused(format!(
                         "broker {ordinal} came in since this one was there last, and may have more; ask that one"
                     ));
@@ -215,6 +215,10 @@ impl Inner {
                     ));
                 }
                 Found::Itself(_) => format!("broker {ordinal} has its data, and goes on with it"),
+                Found::Stranger(_) => format!(
+                    "broker {ordinal} has another volume than it had last, with no more of the catalogue than this one has: \
+                     its data is set aside, and it comes in as a new one"
+                ),
                 Found::Empty => format!("broker {ordinal} has lost its data, and comes in as a new one"),
                 Found::Nobody => format!(
                     "broker {ordinal} does not answer, and is not waited for: bring it back first if its volume is there \
@@ -266,7 +270,7 @@ impl Inner {
             (Some(reply), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Found::Opening,
             (Some(Reply::Shard { last, .. }), _) => Found::Itself(last),
             (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Found::Empty,
-            (_, Ok(Some(_))) => Found::Stranger,
+            (_, Ok(Some(Reply::Shard { last, .. }))) => Found::Stranger(last),
             (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Found::Refusing,
             (_, Err(error)) if error.to_string().contains(ANOTHER_VOLUME) => Found::Misplaced,
             _ => Found::Nobody,

@@ -139,6 +139,28 @@ async fn a_broker_that_was_away_does_not_go_on_without_one_that_was_added_meanwh
     .await;
 }
 
+/// That one cannot be asked instead: it counts on the vote of the last broker, which it never gets.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_volume_of_a_broker_that_was_replaced_keeps_no_cluster_from_going_on() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        cluster.all_healthy().await;
+        cluster.stop(2).await;
+        let [volume, before] = ["2", "before"].map(|name| cluster.directory.path().join(name));
+        fs::rename(&volume, &before).unwrap();
+        cluster.start(2).await;
+        cluster.all_are_in().await;
+        cluster.lose_data(1).await;
+        cluster.lose_data(2).await;
+        fs::rename(&before, &volume).unwrap();
+        cluster.start(2).await;
+        assert!(cluster.node(2).recover(true).await.is_err());
+        let found = cluster.node(0).recover(true).await.unwrap();
+        assert!(found.others.iter().any(|it| it.starts_with("broker 2 has another volume")), "{found:?}");
+    })
+    .await;
+}
+
 /// Else it would be done at some later start, when the others may be back for long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_person_decided_is_done_at_once_though_nobody_waits_for_the_answer() {
