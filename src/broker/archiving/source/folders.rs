@@ -36,14 +36,14 @@ pub(crate) async fn find_in(
     archives.sort_by_key(|(record, _)| std::cmp::Reverse(record.began_at));
     let mut why = SourceError::Nothing(format!("{} of {}", named.cluster(), named.destination().place()));
     for (tried, (record, archive)) in archives.iter().enumerate() {
-        let found = match target {
-            RestoreTarget::Time(time) if *time < record.began_at => {
-                Err(SourceError::Later(archive.cluster().to_owned()))
-            }
-            _ => find(archive, target, allow_partial).await,
+        let begins_later = matches!(target, RestoreTarget::Time(time) if *time < record.began_at);
+        let found = match begins_later {
+            true => Err(SourceError::Later(archive.cluster().to_owned())),
+            false => find(archive, target, allow_partial).await,
         };
-        // Each shard is archived by its own leader, and the catalogue's may be the last that gets to it.
-        if matches!(found, Err(SourceError::Nothing(_)))
+        // Each shard is archived by its own leader, and the catalogue's may be the last that gets to it, or to its formation.
+        if !begins_later
+            && matches!(found, Err(SourceError::Nothing(_) | SourceError::Later(_)))
             && read_to_restore(|| archive.groups()).await?.iter().any(|group| *group != CATALOGUE_GROUP)
         {
             return Err(SourceError::Catalogue(format!(
@@ -93,6 +93,7 @@ async fn may_lack(
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_archive::{Entry, LogPart};
     use tempfile::TempDir;
 
     use super::*;
@@ -149,6 +150,26 @@ mod tests {
             let error = folder_taken(&both, &target).await.unwrap_err();
             assert!(error.to_string().contains("shop/orders/2 has shards and no catalogue"), "{error}");
             assert_eq!(folder_taken(&earlier, &target).await.unwrap(), earlier.cluster());
+        }
+        assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster());
+    }
+
+    /// The formation of a restored cluster has all of the other one's catalogue, and may be too large for the first part.
+    #[tokio::test]
+    async fn a_folder_whose_catalogue_ends_before_its_formation_is_not_passed_over_for_an_earlier_one() {
+        let directory = TempDir::new().unwrap();
+        let earlier = archive_in(&directory);
+        let (later, both) = (earlier.of("shop/orders/2"), earlier.of("shop/orders"));
+        formed_at(10, &earlier).await;
+        let record = ClusterRecord { cluster_id: "d".to_owned(), name: "orders".to_owned(), began_at: 1000 };
+        later.put_cluster(&record).await.unwrap();
+        let entries = vec![Entry { term: 1, time: 0, command: None }];
+        later.put_log(LogPart { group: CATALOGUE_GROUP, first: 0, term_before: 0, entries }).await.unwrap();
+        assert_eq!(folder_taken(&both, &RestoreTarget::Latest).await.unwrap(), earlier.cluster());
+        later.put_log(commands_at(&[1500])).await.unwrap();
+        for target in [RestoreTarget::Latest, RestoreTarget::Time(2000)] {
+            let error = folder_taken(&both, &target).await.unwrap_err();
+            assert!(error.to_string().contains("shop/orders/2 has shards and no catalogue"), "{error}");
         }
         assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster());
     }
