@@ -224,12 +224,17 @@ async fn probe(socket: &mut Stream) -> io::Result<()> {
         socket.output.write_all(&ping).await?;
         socket.output.flush().await?;
         let mut buffer = BytesMut::with_capacity(ping.len());
-        while frame::take(&mut buffer)?.is_none() {
+        loop {
+            // A sign of life may come before it.
+            while let Some(frame) = frame::take(&mut buffer)? {
+                if frame.kind == Kind::Pong {
+                    return Ok(());
+                }
+            }
             if socket.input.read_buf(&mut buffer).await? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
             }
         }
-        Ok(())
     };
     let too_late = |_| io::Error::new(io::ErrorKind::TimedOut, "large packets do not get through; is the MTU right?");
     timeout(SILENCE, exchange).await.map_err(too_late)?

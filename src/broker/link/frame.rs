@@ -30,7 +30,7 @@ pub(super) enum Kind {
     Refusal = 4,
     /// Told, not answered.
     Tell = 5,
-    /// Asks for a pong.
+    /// Asks for a pong. Towards the node that has dialled it is only a sign of life.
     Ping = 6,
     /// Answers a ping.
     Pong = 7,

@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use ferrymq_replication::{NodeId, task};
 use tokio::{
     io::AsyncReadExt,
     sync::{Semaphore, oneshot},
     task::JoinSet,
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -26,6 +26,9 @@ use super::{
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// A dialler pings more often than that; one that does not is gone.
 const SILENCE: Duration = Duration::from_secs(10);
+/// While a frame keeps coming, its dialler gets a sign of life this often. Its pings wait behind the frame, and it cannot see that
+/// move once the buffers of sockets and proxies have taken the rest.
+const SIGN_EVERY: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 << 10;
 const MAX_CONNECTIONS: usize = 1024;
 /// Requests of one connection that are answered at a time.
@@ -156,7 +159,9 @@ async fn read<R: Receive>(
     let mut buffer = BytesMut::new();
     let limit = Arc::new(Semaphore::new(MAX_REQUESTS));
     let mut requests = JoinSet::new();
+    let mut since = Instant::now();
     loop {
+        let unread = buffer.len();
         while let Some(frame) = frame::take(&mut buffer)? {
             match frame.kind {
                 Kind::Ping => {
@@ -179,6 +184,13 @@ async fn read<R: Receive>(
                 }
                 _ => {}
             }
+        }
+        if buffer.len() < unread {
+            since = Instant::now();
+        } else if since.elapsed() >= SIGN_EVERY {
+            // Diallers of all builds pass over it. A pong would be taken for the answer to one of their pings.
+            out.send(Kind::Ping, 0, Bytes::new());
+            since = Instant::now();
         }
         while requests.try_join_next().is_some() {}
         // The other node does not notice the silence while its own large frames are taken. No sooner, or all would ask again.
@@ -210,8 +222,11 @@ async fn answer<R: Receive>(mut frame: Frame, hello: &Hello, receiver: &R, out: 
 mod tests {
     use std::sync::Mutex;
 
-    use bytes::Bytes;
-    use tokio::{io::DuplexStream, task::JoinHandle};
+    use tokio::{
+        io::{AsyncWriteExt as _, DuplexStream},
+        task::JoinHandle,
+        time::sleep,
+    };
 
     use super::*;
 
@@ -291,6 +306,21 @@ mod tests {
         let mut written = Box::pin(tokio::task::coop::unconstrained(write(tokio::io::sink(), waiting)));
         assert!(futures::poll!(&mut written).is_pending());
         assert!(read(&ping[..], out, Arc::default(), &seen).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dialler_gets_signs_of_life_while_its_frame_keeps_coming_and_none_once_that_is_stuck() {
+        let (seen, lanes) = (Arc::new(Seen::default()), Arc::new(Lanes::default()));
+        let (mut near, _served) = greeted(&seen, &lanes, Hello::default()).await;
+        near.write_all(&frame::head(Kind::Tell, 0, &[], 100)).await.unwrap();
+        let mut sign = [0; frame::HEAD_BYTES];
+        for _ in 0..5 {
+            sleep(SIGN_EVERY).await;
+            near.write_all(&[0]).await.unwrap();
+            timeout(SIGN_EVERY, near.read_exact(&mut sign)).await.unwrap().unwrap();
+            assert_eq!(Bytes::copy_from_slice(&sign), frame::head(Kind::Ping, 0, &[], 0));
+        }
+        assert!(timeout(SILENCE / 2, near.read_exact(&mut sign)).await.is_err());
     }
 
     #[tokio::test]
