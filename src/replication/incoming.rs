@@ -5,6 +5,7 @@ use std::{io, sync::Arc};
 use ferrymq_journal::DiskFile;
 
 use crate::{
+    seal::Checksum,
     state::Saved,
     types::{LogId, Vote},
 };
@@ -17,6 +18,8 @@ const MAX_STATE_BYTES: u64 = 64 << 30;
 pub(crate) struct Incoming {
     file: Option<Arc<dyn DiskFile>>,
     length: u64,
+    /// Of what was written to that file. Nothing else tells of a write that the disk lost: the file is never synced.
+    checksum: Checksum,
     /// Needed entries up to this one have come in, and are kept until a machine says that it needs them no more. An entry
     /// is the same whichever snapshot it comes with, so that one that follows another goes on from there.
     entries_to: u64,
@@ -40,6 +43,7 @@ impl Incoming {
     pub(crate) fn begin(&mut self, file: Arc<dyn DiskFile>) {
         self.file = Some(file);
         self.length = 0;
+        self.checksum = Checksum::default();
     }
 
     /// The state that goes to this file does not come to its end.
@@ -63,12 +67,13 @@ impl Incoming {
     }
 
     /// A part of the state was written to this file; gives the whole of it with the last one.
-    pub(crate) fn add(&mut self, to: &Arc<dyn DiskFile>, length: usize, last: bool) -> Result<Option<Saved>, String> {
+    pub(crate) fn add(&mut self, to: &Arc<dyn DiskFile>, part: &[u8], last: bool) -> Result<Option<Saved>, String> {
         if !self.file.as_ref().is_some_and(|file| Arc::ptr_eq(file, to)) {
             return Err("another snapshot has begun to come in".to_owned());
         }
-        self.length += length as u64;
-        Ok(self.file.take_if(|_| last).map(|file| Saved::new(file, 0, self.length)))
+        self.length += part.len() as u64;
+        self.checksum.add(part);
+        Ok(self.file.take_if(|_| last).map(|file| Saved::received(file, self.length, self.checksum.sum())))
     }
 }
 
@@ -82,6 +87,7 @@ mod tests {
     use ferrymq_journal::{Disk as _, SystemDisk};
 
     use super::*;
+    use crate::state::in_memory;
 
     #[test]
     fn a_state_is_whole_with_its_last_piece_and_pieces_do_not_skip() {
@@ -91,7 +97,7 @@ mod tests {
         let add = |incoming: &mut Incoming, offset, part: &[u8], last| {
             let file = incoming.place(offset, part.len())?;
             write(&*file, part, offset).unwrap();
-            incoming.add(&file, part.len(), last)
+            incoming.add(&file, part, last)
         };
         incoming.has_entries_to(7);
         assert!(add(&mut incoming, 0, b"ab", false).is_err(), "none has begun");
@@ -100,10 +106,28 @@ mod tests {
         assert!(add(&mut incoming, 3, b"d", true).is_err());
         let before = incoming.place(2, 1).unwrap();
         incoming.begin(create());
-        assert!(incoming.add(&before, 1, true).is_err(), "it belongs to the one before");
+        assert!(incoming.add(&before, b"c", true).is_err(), "it belongs to the one before");
         assert_eq!(incoming.entries_to(), 7);
         assert!(add(&mut incoming, 0, b"ab", false).unwrap().is_none());
         let whole = add(&mut incoming, 2, b"c", true).unwrap().unwrap();
         assert_eq!((whole.length(), whole.read(0, 9).unwrap()), (3, "abc".into()));
+    }
+
+    /// As a snapshot it would get a checksum that is right, and nobody would ever find that damage.
+    #[test]
+    fn a_state_that_was_damaged_since_it_came_in_is_not_written_as_a_snapshot() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let mut incoming = Incoming::default();
+        // Each has a checksum of its own.
+        for _ in 0..2 {
+            let file = SystemDisk.create(&directory.path().join("incoming")).unwrap();
+            incoming.begin(file.clone());
+            write(&*file, b"abc", 0).unwrap();
+            incoming.add(&file, b"ab", false).unwrap();
+            let whole = incoming.add(&file, b"c", true).unwrap().unwrap();
+            assert_eq!(in_memory(&whole).unwrap(), "abc");
+            write(&*file, b"c", 1).unwrap();
+            assert!(in_memory(&whole).is_err());
+        }
     }
 }

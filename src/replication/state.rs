@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use ferrymq_journal::DiskFile;
 use ferrymq_wire::{Fields, Malformed};
 
-use crate::seal::Seal;
+use crate::seal::{Checksum, Seal};
 
 /// Bytes of a state that are in memory at a time.
 const PIECE: usize = 256 << 10;
@@ -37,17 +37,24 @@ pub(crate) struct Saved {
     length: u64,
     /// None of a state that has come in, and is no snapshot yet.
     seal: Option<Arc<Seal>>,
+    /// Only of such a state: the checksum of what came in.
+    received: Option<u32>,
 }
 
 impl Saved {
     pub(crate) fn new(file: Arc<dyn DiskFile>, from: u64, length: u64) -> Self {
-        Self { file, from, length, seal: None }
+        Self { file, from, length, seal: None, received: None }
+    }
+
+    /// A state that has come in with this checksum. To write it elsewhere is an error where its file does not have just that.
+    pub(crate) fn received(file: Arc<dyn DiskFile>, length: u64, checksum: u32) -> Self {
+        Self { received: Some(checksum), ..Self::new(file, 0, length) }
     }
 
     /// The state in a snapshot's file.
     pub(crate) fn sealed(file: Arc<dyn DiskFile>, seal: Arc<Seal>) -> Self {
         let (from, length) = seal.state();
-        Self { file, from, length, seal: Some(seal) }
+        Self { file, from, length, seal: Some(seal), received: None }
     }
 
     pub(crate) fn seal(&self) -> Option<&Arc<Seal>> {
@@ -81,10 +88,17 @@ impl Saved {
 impl State for Saved {
     fn write(&self, pass: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut at = 0;
+        let mut check = self.received.map(|expected| (expected, Checksum::default()));
         while at < self.length {
             let piece = self.read(at, PIECE)?;
+            if let Some((_, found)) = &mut check {
+                found.add(&piece);
+            }
             pass(&piece)?;
             at += piece.len() as u64;
+        }
+        if check.is_some_and(|(expected, found)| found.sum() != expected) {
+            return Err(io::Error::other("the state that came in is not on the disk as it was written"));
         }
         Ok(())
     }

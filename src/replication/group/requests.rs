@@ -136,13 +136,13 @@ impl<M: Machine> Group<M> {
         part: Bytes,
         last: bool,
     ) -> Result<Option<Vote>, String> {
-        let (file, length) = (self.incoming().place(offset, part.len())?, part.len());
-        let to = file.clone();
-        if let Err(error) = blocking(move || incoming::write(&*to, &part, offset)).await {
+        let file = self.incoming().place(offset, part.len())?;
+        let (to, bytes) = (file.clone(), part.clone());
+        if let Err(error) = blocking(move || incoming::write(&*to, &bytes, offset)).await {
             self.give_up_incoming(file).await?;
             return Err(error.to_string());
         }
-        let whole = self.incoming().add(&file, length, last)?;
+        let whole = self.incoming().add(&file, &part, last)?;
         let Some(snapshot) = whole else { return Ok(None) };
         let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         let answer = installed.map_err(|error| error.to_string())?.vote;
