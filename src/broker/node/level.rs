@@ -77,15 +77,14 @@ impl Inner {
         self.level() >= LEVEL_OF_REMOVAL || self.all_support(LEVEL_OF_REMOVAL)
     }
 
-    /// Whether every node is there, and supports this level.
+    /// Whether every node is there, and supports this level. Also one that was removed, while it votes in the catalogue: it would
+    /// end as too old, and to take its vote away may need it.
     fn all_support(&self, level: u32) -> bool {
-        let own = self.id();
-        let others = self.catalogue(|catalogue| {
-            let others = catalogue.records.nodes.iter().filter(|(id, node)| **id != own && !node.replaced);
-            others.map(|(id, _)| *id).collect::<Vec<_>>()
-        });
-        let supports = |node: &NodeId| self.links.peer(*node).and_then(|peer| peer.level()) >= Some(level);
-        level <= self.settings.level && others.is_ok_and(|others| others.iter().all(supports))
+        let Ok(nodes) = self.catalogue(|catalogue| catalogue.records.nodes.clone()) else { return false };
+        let (own, leaving) = (self.id(), self.leaving(&nodes));
+        let mut others = nodes.iter().filter(|(id, node)| **id != own && (!node.replaced || leaving.contains(*id)));
+        let supports = |node: NodeId| self.links.peer(node).and_then(|peer| peer.level()) >= Some(level);
+        level <= self.settings.level && others.all(|(id, _)| supports(*id))
     }
 
     /// Whether what another node proposes may get into the catalogue's log: what this one does not know would stop every copy.
@@ -122,5 +121,34 @@ impl Inner {
             self.store.give_up(OUTGROWN);
         }
         is_outgrown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::{
+        catalogue::NodeRecord,
+        identity::Membership,
+        node::fixture::{catalogue_of, node},
+    };
+
+    #[tokio::test]
+    async fn a_node_that_was_removed_holds_the_level_back_while_it_votes_in_the_catalogue() {
+        let node = node().await;
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        let group = catalogue_of(&node).await;
+        let removed =
+            NodeRecord { ordinal: 1, uuid: "u".into(), zone: None, version: String::new(), run: 1, replaced: true };
+        group.machine().catalogue.records.nodes.insert(2, removed);
+        assert!(node.all_support(LEVEL_OF_RENEWAL), "it has no vote");
+
+        group.initialize(BTreeSet::from([1, 2])).await.unwrap();
+        while !group.view().voters.contains(&2) {
+            tokio::task::yield_now().await;
+        }
+        assert!(!node.all_support(LEVEL_OF_RENEWAL));
     }
 }
