@@ -131,7 +131,8 @@ pub struct NodeView {
     pub version: Option<String>,
     /// Shards that it leads.
     pub leaders: u32,
-    /// Shards that it holds a replica of, or is to hold one of; the catalogue is not one of them.
+    /// Shards that it holds a replica of, or is to hold one of; the catalogue is not one of them. While it is being emptied,
+    /// also those without a leader, which it may still hold.
     pub replicas: u32,
     /// It is being emptied: once it holds no replicas, it can be removed.
     #[serde(default)]

@@ -100,7 +100,8 @@ pub struct NodeView {
     pub version: Option<String>,
     /// Shards that it leads.
     pub leaders: u32,
-    /// Shards that it holds, or is to hold; the catalogue, which every node has, is not one of them.
+    /// Shards that it holds, or is to hold; the catalogue, which every node has, is not one of them. While it is being emptied,
+    /// also those without a leader: nobody says whether they have left it.
     pub replicas: u32,
     /// It is being emptied.
     pub draining: bool,
@@ -130,6 +131,12 @@ impl ShardView {
     /// It is a shard of queues, and this node votes in it, or is to hold it.
     fn is_held_by(&self, node: u64) -> bool {
         self.id != CATALOGUE_GROUP && (self.placed_on.contains(&node) || self.voters.contains(&node))
+    }
+
+    /// It is a shard of queues that may still be on a node that is being emptied. It is placed elsewhere at once, and only its
+    /// leader tells that it has got there.
+    fn may_be_left_on(&self, node: u64) -> bool {
+        self.is_held_by(node) || (self.id != CATALOGUE_GROUP && self.leader.is_none())
     }
 
     /// It has a leader, its voters are as placed, and all of them are in sync.
@@ -240,6 +247,9 @@ impl Inner {
             }
         }
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+        let holds = |node: u64, shard: &ShardView| {
+            if draining.contains(&node) { shard.may_be_left_on(node) } else { shard.is_held_by(node) }
+        };
         // Whoever is not listed is stopped, and its volume deleted.
         let leaving = self.leaving(&nodes);
         let nodes = nodes.into_iter().filter(|(id, node)| !node.replaced || leaving.contains(id));
@@ -251,7 +261,7 @@ impl Inner {
             reachable: reports.contains_key(&id),
             version: reports.get(&id).map(|(_, version)| version.clone()),
             leaders: count(shards.iter().filter(|shard| shard.leader == Some(id)).count()),
-            replicas: count(shards.iter().filter(|shard| shard.is_held_by(id)).count()),
+            replicas: count(shards.iter().filter(|shard| holds(id, shard)).count()),
             draining: draining.contains(&id) || leaving.contains(&id),
         });
         Ok(ClusterView {

@@ -201,6 +201,25 @@ async fn of_two_nodes_one_goes_on_alone_once_the_other_has_left() {
     .await;
 }
 
+/// Whoever hears that it holds nothing deletes its volume.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_away_with_the_only_mirror_of_a_shard_does_not_count_as_emptied() {
+    in_time(async {
+        let mut cluster = Cluster::unformed(3, SEGMENT_BYTES, Archives::default()).await;
+        cluster.node(0).form(Formation { default_mirrors: 1, ..cluster.formation() }).await.unwrap();
+        cluster.all_serve().await;
+        cluster.client(0).await.declare("q").await;
+        cluster.all_healthy().await;
+        cluster.stop(2).await;
+        // The catalogue may be choosing a leader.
+        while cluster.node(0).drain(2, true).await.is_err() || !cluster.seen(2).await.unwrap().draining {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_ne!(cluster.seen(2).await.unwrap().replicas, 0);
+    })
+    .await;
+}
+
 /// Three nodes become one, the last one first, while the second is dead.
 async fn shrinks_past_a_dead_node(was_filled: bool) {
     let mut cluster = Cluster::unformed(3, SEGMENT_BYTES, Archives::default()).await;
