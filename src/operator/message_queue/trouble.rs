@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, machines, restart, scale::is_emptied},
+    message_queue::{dereference::Observed, machines, majority, restart, scale::is_emptied},
     names,
 };
 
@@ -153,9 +153,9 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
             "Lost" => troubles.push(Trouble {
                 reason: Reason::VolumeLost,
                 message: format!(
-                    "the volume of PersistentVolumeClaim {name} is gone; delete the claim and then the pod {}, and the \
-                     broker fetches its data from the others",
-                    names::pod(&cluster.name, *ordinal)
+                    "the PersistentVolume of PersistentVolumeClaim {name} is gone; where its disk is still there, make \
+                     it again under its name, and delete nothing; {}",
+                    without_volume(cluster, observed, *ordinal)
                 ),
                 stalls: true,
             }),
@@ -177,6 +177,19 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
         }
     }
     troubles
+}
+
+/// What to do for a broker whose volume does not come back. It may still run on it, and have what is nowhere else.
+fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
+    let pod = names::pod(&cluster.name, ordinal);
+    if observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
+        format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
+    } else {
+        format!(
+            "{pod} may have what no majority of the others has: before you stop it or give that up, see what \
+             docs/troubleshooting.md says for VolumeLost"
+        )
+    }
 }
 
 fn phase(claim: &PersistentVolumeClaim) -> &str {
@@ -362,6 +375,23 @@ mod tests {
         observed.view = Some(view(vec![shard(1, &[2], &[2])]));
         let message = of_going_claims(&cluster, &observed).unwrap().message;
         assert!(message.contains("orders-1 has what no majority") && !message.contains("kubectl delete"), "{message}");
+    }
+
+    #[test]
+    fn a_claim_without_its_volume_is_to_be_deleted_only_where_the_others_can_fill_its_broker() {
+        let told = |seen| {
+            let mut observed = Observed { view: seen, ..rolling(["new", "new", "new"]) };
+            let claim = json!({"metadata": {"name": "data-orders-1"}, "status": {"phase": "Lost"}});
+            observed.claims.insert(1, serde_json::from_value(claim).unwrap());
+            of_claims(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0).message
+        };
+        let message = told(Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])])));
+        assert!(message.contains("delete the claim and then the pod orders-1"), "{message}");
+        let (alone, behind) = (shard(1, &[2], &[2]), shard(1, &[1, 2, 3], &[2, 3]));
+        for seen in [None, Some(view(vec![alone])), Some(view(vec![behind]))] {
+            let message = told(seen);
+            assert!(message.contains("make it again") && !message.contains("delete the claim"), "{message}");
+        }
     }
 
     #[test]
