@@ -81,7 +81,12 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
 fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
     if wanted == 0 {
-        if let Some(why) = lost_by_stopping(cluster, observed) {
+        // Between two StatefulSets pods run on, and the next one stops those that it does not count.
+        let there = match observed.stateful_set {
+            Some(_) => there,
+            None => pods_for(&observed.pods.keys().copied().collect()),
+        };
+        if let Some(why) = lost_by_stopping(cluster, observed, there) {
             return Scale { replicas: there, step: Step::Refused { why, undo: None } };
         }
         // Nobody is emptied: what the volumes hold waits there.
@@ -128,23 +133,22 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
 }
 
 /// Why the brokers are not all stopped: volumes that somebody deleted would go at one time, and the others cannot do without them.
-fn lost_by_stopping(cluster: &Cluster, observed: &Observed) -> Option<String> {
+fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
     let goes = |ordinal: &u32| {
         restart::loses_volume(observed, *ordinal)
             && observed.pods.get(ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
             && observed.node(*ordinal).is_none_or(|node| node.cluster_id.is_some())
             && !observed.lost_volumes.contains_key(ordinal)
     };
-    let going: Vec<u32> = (0..observed.replicas()).filter(goes).collect();
+    let going: Vec<u32> = (0..there).filter(goes).collect();
     if going.is_empty() || observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &going).is_empty()) {
         return None;
     }
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
     Some(format!(
         "cannot stop all brokers: somebody deleted {}, which would go then, with what no majority of others has; set \
-         replicas to {} and see what StorageReady says, or delete the pods of these claims to give that up",
-        claims.join(", "),
-        observed.replicas()
+         replicas to {there} and see what StorageReady says, or delete the pods of these claims to give that up",
+        claims.join(", ")
     ))
 }
 
@@ -502,6 +506,8 @@ mod tests {
         assert_eq!(delete(0).replicas, 0, "the others fill it again");
         let scale = delete(1);
         assert!(matches!(scale, Scale { replicas: 3, step: Step::Refused { undo: None, .. } }), "{scale:?}");
+        let between_two_sets = Observed { stateful_set: None, ..observed.clone() };
+        assert_eq!(decide(&wanted(0), &between_two_sets), scale);
         observed.pods.remove(&1);
         assert_eq!(decide(&wanted(0), &observed).replicas, 0, "what went is not waited for");
     }
