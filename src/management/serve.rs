@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The most connections at a time, and from one address. Whoever comes then takes the place of another: probes of the kubelet
-/// are never kept out, which would end the broker.
+/// are not kept out by connections that stay open, which would end the broker.
 const PLACES: MostPlaces =
     MostPlaces { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::from_millis(100) };
 
