@@ -45,6 +45,20 @@ const BULK: usize = 1;
 /// That of what is asked and told.
 pub(super) const WORK: usize = 2;
 
+/// Who answers at an address is not the node that was dialled.
+#[derive(Debug, thiserror::Error)]
+#[error("{address} is node {is}, and not node {wanted}")]
+struct AnotherNode {
+    address: String,
+    is: NodeId,
+    wanted: NodeId,
+}
+
+/// Whether a link failed because another node answered than the one that was dialled.
+pub(crate) fn is_another_node(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|error| error.is::<AnotherNode>())
+}
+
 struct Open {
     out: Outgoing,
     asked: Arc<Asked>,
@@ -267,8 +281,11 @@ async fn connect(connecting: Connecting<'_>, address: &str, hello: &Hello) -> io
         frame::write_hello(&mut socket.output, &Ok(hello.clone())).await?;
         let theirs = frame::read_hello(&mut socket.input).await?;
         if hello.wanted != 0 && theirs.node != hello.wanted {
-            let reason = format!("{address} is node {}, and not node {}", theirs.node, hello.wanted);
-            return Err(io::Error::other(reason));
+            return Err(io::Error::other(AnotherNode {
+                address: address.to_owned(),
+                is: theirs.node,
+                wanted: hello.wanted,
+            }));
         }
         Ok((socket, theirs))
     };

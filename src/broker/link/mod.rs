@@ -34,7 +34,7 @@ pub(crate) use call::{
     Attachment, CLAIMED_TOGETHER, Call, Claimed, Claims, GetReply, HeldBy, Notice, QueueCounts, Reply, ShardReport,
     Shortage, Tell, decode, encode,
 };
-pub(crate) use dial::{Peer, ask, find, who_is_at};
+pub(crate) use dial::{Peer, ask, find, is_another_node, who_is_at};
 pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
 pub use network::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};

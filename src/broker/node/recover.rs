@@ -67,6 +67,8 @@ enum Found {
     Empty,
     /// One that has data, and does not know yet how much: it starts.
     Opening,
+    /// One that has data, and has not said whether it is that node.
+    Unsure,
     /// One that runs with another token, and does not say what it has.
     Refusing,
     /// One whose data is of another ordinal.
@@ -100,6 +102,22 @@ fn lacking(catalogue: &Catalogue, left: &BTreeSet<NodeId>, mirrors: &Mirrors) ->
         )
     });
     nothing.into_iter().chain(unmade).chain(less).collect()
+}
+
+impl Found {
+    /// By the answers to a question for the node that was at a place, and to one for whoever is there.
+    fn by(itself: io::Result<Option<Reply>>, anybody: io::Result<Option<Reply>>) -> Self {
+        match (itself, anybody) {
+            (Ok(Some(reply)), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Self::Opening,
+            (Ok(Some(Reply::Shard { last, .. })), _) => Self::Itself(last),
+            (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Self::Empty,
+            (Err(error), Ok(Some(Reply::Shard { last, .. }))) if link::is_another_node(&error) => Self::Stranger(last),
+            (_, Ok(Some(_))) => Self::Unsure,
+            (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Self::Refusing,
+            (_, Err(error)) if error.to_string().contains(ANOTHER_VOLUME) => Self::Misplaced,
+            _ => Self::Nobody,
+        }
+    }
 }
 
 /// Whether a node says that it has a catalogue which is not open: it names no last entry then, as one does that is empty.
@@ -203,6 +221,11 @@ impl Inner {
                         "broker {ordinal} is starting, and may have more than this one; try again"
                     )));
                 }
+                Found::Unsure => {
+                    return Err(PlacementRefusal::Unavailable(format!(
+                        "broker {ordinal} has data, and did not answer all that it was asked; try again"
+                    )));
+                }
                 Found::Refusing => {
                     return refused(format!(
                         "broker {ordinal} runs with another token than this one, and may have all its data; restart all \
@@ -266,15 +289,9 @@ impl Inner {
     async fn look_for(&self, node: NodeId, ordinal: u32) -> Found {
         let (itself, anybody) = (Hello { wanted: node, ..self.hello() }, self.hello());
         let call = Call::HasShard { shard: CATALOGUE_GROUP };
-        match tokio::join!(self.ask_at(ordinal, &itself, &call), self.answer_at(ordinal, &anybody, &call)) {
-            (Some(reply), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Found::Opening,
-            (Some(Reply::Shard { last, .. }), _) => Found::Itself(last),
-            (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Found::Empty,
-            (_, Ok(Some(Reply::Shard { last, .. }))) => Found::Stranger(last),
-            (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Found::Refusing,
-            (_, Err(error)) if error.to_string().contains(ANOTHER_VOLUME) => Found::Misplaced,
-            _ => Found::Nobody,
-        }
+        let (itself, anybody) =
+            tokio::join!(self.answer_at(ordinal, &itself, &call), self.answer_at(ordinal, &anybody, &call));
+        Found::by(itself, anybody)
     }
 
     /// Asks whoever is at a node's place.
@@ -424,6 +441,14 @@ mod tests {
         identity::Membership,
         node::{Settings, fixture::settings},
     };
+
+    /// Its data would be set aside.
+    #[test]
+    fn a_node_that_misses_the_question_for_itself_is_not_taken_for_another_one() {
+        let has_data = || Ok(Some(Reply::Shard { there: true, stuck: true, last: (1, 1), sides: vec![vec![1, 2, 3]] }));
+        assert!(matches!(Found::by(Ok(None), has_data()), Found::Unsure));
+        assert!(matches!(Found::by(Err(io::ErrorKind::ConnectionReset.into()), has_data()), Found::Unsure));
+    }
 
     #[tokio::test]
     async fn a_node_that_has_not_opened_its_catalogue_yet_is_not_taken_for_one_that_has_nothing() {
