@@ -59,9 +59,9 @@ pub enum OpenError {
         /// The file.
         path: PathBuf,
     },
-    /// A segment between two others is not there.
+    /// A segment is not there that the journal begins with, or that lies between two others.
     #[error(
-        "segment {segment} of the journal is missing: there is no {}, but there are earlier and later ones",
+        "segment {segment} of the journal is missing: there is no {}, though the journal has not removed it",
         path.display()
     )]
     Missing {

@@ -190,7 +190,8 @@ pub(crate) fn remove_unfinished(disk: &dyn Disk, directory: &Path, segment: u64)
     remove_file(disk, &layout::unfinished_index_path(directory, segment))
 }
 
-fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+/// Removes a file, where it is there.
+pub(crate) fn remove_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     match disk.remove(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The number of the first segment of a new journal.
-const FIRST_SEGMENT: u64 = 1;
+pub(crate) const FIRST_SEGMENT: u64 = 1;
 
 /// One append-only journal, shared by all streams of a node. Cheap to clone; closed when the last clone goes.
 #[derive(Clone)]

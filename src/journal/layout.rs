@@ -10,6 +10,9 @@ const INDEX: &str = ".index";
 /// What [`atomic_file`](crate::atomic_file) adds to a name.
 const UNFINISHED: &str = ".tmp";
 const SPARE: &str = "spare-";
+/// The first digit of the name that says where a journal begins. Builds that do not know that name must take it for the index of
+/// a segment that is gone, and remove it: they remove segments without a word.
+const BEGINNING: &str = "1";
 
 /// What a name in the directory stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +25,8 @@ pub(crate) enum Entry {
     UnfinishedIndex(u64),
     /// A file to make a segment of; what is in it does not matter.
     Spare(u64),
+    /// Says that the journal begins with the segment of this number, or earlier.
+    Beginning(u64),
     /// Not the journal's.
     Other,
 }
@@ -32,6 +37,11 @@ pub(crate) fn entry(name: &str) -> Entry {
         && segment_name(number) == name
     {
         return Entry::Segment(number);
+    }
+    if let Some(number) = name.strip_prefix(BEGINNING).and_then(|rest| rest.strip_suffix(INDEX)?.parse().ok())
+        && beginning_name(number) == name
+    {
+        return Entry::Beginning(number);
     }
     if let Some(index) = name.strip_suffix(UNFINISHED)
         && let Entry::Index(number) = entry(index)
@@ -67,12 +77,20 @@ pub(crate) fn spare_path(directory: &Path, number: u64) -> PathBuf {
     directory.join(spare_name(number))
 }
 
+pub(crate) fn beginning_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(beginning_name(number))
+}
+
 fn segment_name(number: u64) -> String {
     format!("{number:020}{SEGMENT}")
 }
 
 fn index_name(number: u64) -> String {
     format!("{number:020}{INDEX}")
+}
+
+fn beginning_name(number: u64) -> String {
+    format!("{BEGINNING}{number:019}{INDEX}")
 }
 
 fn spare_name(number: u64) -> String {
@@ -89,6 +107,7 @@ mod tests {
         assert_eq!(entry(&index_name(7)), Entry::Index(7));
         assert_eq!(entry(&(index_name(7) + UNFINISHED)), Entry::UnfinishedIndex(7));
         assert_eq!(entry(&spare_name(3)), Entry::Spare(3));
+        assert_eq!(entry(&beginning_name(7)), Entry::Beginning(7));
         for other in ["7.journal", "7.index", "lock", "spare-", "spare-03", "00000000000000000007.journal.tmp"] {
             assert_eq!(entry(other), Entry::Other, "{other}");
         }

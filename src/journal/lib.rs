@@ -23,6 +23,7 @@
 //! | `spares.rs` | the thread that allocates files ahead, and clears away dead segments |
 //! | `turns.rs` | [`Turns`]: the work of both, for a simulation that has no threads |
 //! | `recovery.rs` | what opening does: a torn tail is cut, other damage is refused |
+//! | `beginning.rs` | says which is the oldest segment that must be there |
 //! | `segment.rs`, `scan.rs` | one segment's file, and how it is gone through |
 //! | `index.rs` | the heads of a sealed segment's records, so that opening need not read it |
 //! | `format.rs`, `layout.rs` | the bytes on disk, and the names of the files |
@@ -38,10 +39,12 @@
 //! - What was acknowledged is found when the journal is opened again, or opening fails.
 //! - A batch is written only when the one before is on disk; a segment is made only when all before it are.
 //! - Segments are deleted from the oldest on, without gaps: a record outlives all that was appended before it.
+//! - Before a segment is deleted, nothing on disk says any more that it must be there.
 //! - A sync that failed is never tried again: from then on every append is refused.
 //! - Nobody holds the lock while the disk works, and appends never wait for the disk.
 
 pub mod atomic_file;
+mod beginning;
 mod disk;
 mod error;
 mod format;

@@ -3,9 +3,10 @@
 use std::{io, path::Path};
 
 use crate::{
-    Disk, OpenError,
+    Disk, OpenError, beginning,
     format::SEGMENT_HEADER_BYTES,
     index::{self, Index},
+    journal::FIRST_SEGMENT,
     layout::{self, Entry},
     segment::{Contents, SegmentFile, Visit},
 };
@@ -29,6 +30,8 @@ pub(crate) struct Listing {
     pub(crate) spares: Vec<u64>,
     pub(crate) indexes: Vec<u64>,
     pub(crate) unfinished_indexes: Vec<u64>,
+    /// Segments that the journal is said to begin with: one, or none, or what a crash left.
+    pub(crate) beginnings: Vec<u64>,
 }
 
 impl Listing {
@@ -41,6 +44,7 @@ impl Listing {
                 Entry::Index(number) => listing.indexes.push(number),
                 Entry::UnfinishedIndex(number) => listing.unfinished_indexes.push(number),
                 Entry::Spare(number) => listing.spares.push(number),
+                Entry::Beginning(number) => listing.beginnings.push(number),
                 Entry::Other => {}
             }
         }
@@ -49,13 +53,16 @@ impl Listing {
         Ok(listing)
     }
 
-    /// The first number of each run that is missing between two others.
+    /// The first number of each run that is missing before the oldest segment, or between two others.
     pub(crate) fn gaps(&self) -> impl Iterator<Item = u64> {
         let pairs = self.segments.iter().zip(self.segments.iter().skip(1));
-        pairs
+        let between = pairs
             .map(|(one, next)| (one + 1, *next))
             .filter(|(expected, next)| expected != next)
-            .map(|(expected, _)| expected)
+            .map(|(expected, _)| expected);
+        let first = self.beginnings.iter().copied().max();
+        let before = first.filter(|first| self.segments.first().is_some_and(|oldest| first < oldest));
+        before.into_iter().chain(between)
     }
 }
 
@@ -117,6 +124,10 @@ pub(crate) fn recover(disk: &dyn Disk, directory: &Path, visit: &mut Visit<'_>) 
             disk.remove(&path).map_err(|source| failed("remove", &path, source))?;
         }
     }
+    // Also where a later one is noted: what a crash left of dead segments is live again.
+    let first = listing.segments.first().copied().unwrap_or(FIRST_SEGMENT);
+    beginning::note(disk, directory, &listing.beginnings, first)
+        .map_err(|source| failed("note where the journal begins in", directory, source))?;
     // What a process that was killed renamed is made to last before anything builds on it.
     disk.sync_directory(directory).map_err(|source| failed("sync", directory, source))?;
     Ok(Recovered { segments, spares: listing.spares })

@@ -8,7 +8,7 @@ use crate::{
     recovery::failed,
 };
 
-/// Moves the segments of a journal, and their indexes, to another directory, which is made where it is missing. Files
+/// Moves the segments of a journal, their indexes and its beginning to another directory, which is made where it is missing. Files
 /// that were allocated ahead stay, and go when a journal begins in their place. Called again after a crash, it goes on where it was.
 ///
 /// # Errors
@@ -21,7 +21,10 @@ pub fn relocate(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), OpenError
     };
     let _lock = journal::lock(disk, from)?;
     disk.create_directory(to).map_err(|source| failed("create", to, source))?;
-    for name in names.iter().filter(|name| matches!(layout::entry(name), Entry::Segment(_) | Entry::Index(_))) {
+    for name in names
+        .iter()
+        .filter(|name| matches!(layout::entry(name), Entry::Segment(_) | Entry::Index(_) | Entry::Beginning(_)))
+    {
         disk.rename(&from.join(name), &to.join(name)).map_err(|source| failed("move", &from.join(name), source))?;
     }
     for directory in [to, from] {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    Disk, DiskFile, index, layout,
+    Disk, DiskFile, beginning, index, layout,
     segment::{SegmentFile, WriteError},
 };
 
@@ -56,6 +56,8 @@ pub(crate) struct Spares {
 struct Stock {
     ready: Vec<Spare>,
     dead: VecDeque<SegmentFile>,
+    /// It is on disk that segments before this one need not be there.
+    may_go_before: u64,
     /// Files that are kept now.
     kept: usize,
     /// Dead ones that were removed, and not missed yet.
@@ -115,6 +117,7 @@ impl Spares {
         let mut stock = Stock {
             ready,
             dead,
+            may_go_before: 0,
             kept: KEPT,
             removed: 0,
             next_number,
@@ -317,8 +320,26 @@ impl Spares {
         keeps
     }
 
+    /// Has the journal begin behind its oldest segment, which is dead, unless it does already; and behind all that are dead by now,
+    /// so that one sync does for them.
+    fn begin_behind(&self, oldest: u64) -> io::Result<()> {
+        let first = {
+            let stock = self.lock();
+            if oldest < stock.may_go_before {
+                return Ok(());
+            }
+            stock.dead.back().map_or(oldest, |last| last.number) + 1
+        };
+        // Segments go in their order, so it is this one that was noted last: here, or as the journal was opened.
+        beginning::note(&*self.disk, &self.directory, &[oldest], first)?;
+        self.disk.sync_directory(&self.directory)?;
+        self.lock().may_go_before = first;
+        Ok(())
+    }
+
     /// The names are synced one by one: after a power loss no segment may be missing between two others.
     fn clear_away(&self, segment: SegmentFile) -> io::Result<()> {
+        self.begin_behind(segment.number)?;
         // Before its segment: one that is left alone means nothing, and is removed when the journal is opened.
         index::remove(&*self.disk, &self.directory, segment.number)?;
         if segment.capacity == self.bytes && self.keeps_another() {
@@ -439,7 +460,8 @@ mod tests {
     fn as_many_are_kept_as_die_and_are_taken_together_for_as_long_as_that_is_so() {
         let directory = TempDir::new().unwrap();
         let spares = Spares::new(Arc::new(SystemDisk), directory.path(), BYTES, &[]).unwrap();
-        let files = || std::fs::read_dir(directory.path()).unwrap().count();
+        // One more says where the journal begins.
+        let files = || std::fs::read_dir(directory.path()).unwrap().count() - 1;
         use_up(&spares, 9);
         assert_eq!(files(), KEPT);
         for _ in 0..3 {

@@ -178,7 +178,8 @@ async fn damage_that_a_start_finds_is_set_aside_and_the_node_is_filled_anew() {
 async fn a_damaged_index_costs_nothing_and_damage_behind_indexes_is_found_by_what_reads_it() {
     in_time(async {
         let (mut cluster, expected) = with_backlog().await;
-        until("segments have indexes", || cluster.files(VICTIM, "journal", ".index").len() > 3).await;
+        // One of these names says where the journal begins.
+        until("segments have indexes", || cluster.files(VICTIM, "journal", ".index").len() > 1 + 3).await;
         let before = cluster.number(VICTIM);
         cluster.stop(VICTIM).await;
         let index = cluster.files(VICTIM, "journal", ".index").remove(0);

@@ -16,7 +16,8 @@ fn index(segment: u64) -> PathBuf {
 
 fn indexes(disk: &SimulatedDisk) -> Vec<String> {
     let mut names = disk.list(Path::new(DIRECTORY)).unwrap();
-    names.retain(|name| name.contains(".index"));
+    // Not the name that says where the journal begins.
+    names.retain(|name| name.starts_with('0') && name.contains(".index"));
     names.sort();
     names
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by them")]
 
 mod append;
+mod beginning;
 mod fixture;
 mod index;
 mod power_loss;

@@ -165,7 +165,8 @@ fn dead_segments_are_used_again_and_never_pile_up() {
     assert_eq!(journal.current_segment(), 100);
     wait_until(|| {
         let names = ferrymq_journal::Disk::list(&disk, std::path::Path::new(crate::fixture::DIRECTORY)).unwrap();
-        names.len() <= 1 + 2
+        // Its segment, where it begins, and spares.
+        names.len() <= 1 + 1 + 2
     });
 }
 
