@@ -36,8 +36,8 @@ const ENOUGH_BYTES: usize = 16 << 20;
 const SMALLEST_SEGMENT: usize = 4 * REQUEST_BYTES;
 /// A leader that is silent for so long is sent everything again. What is known to be lost, with a link, is sent again at once.
 const SILENCE: Duration = Duration::from_secs(1);
-/// It may be silent for a second more for each so many bytes that are on their way: a slow link would carry every copy, and what
-/// comes next behind them.
+/// It may be silent for a second more for each so many bytes that are on their way: it may have to send them to its
+/// mirrors over slow links.
 const SLOW_LINK_BYTES: usize = 256 << 10;
 
 /// Sends a request to whoever leads a shard; it may be lost.
@@ -111,7 +111,10 @@ struct Sent {
     sequence: u64,
     commands: Bytes,
     waiters: Vec<Waiter>,
+    /// When its last copy was sent.
     at: Instant,
+    /// The same, or when the link was last seen to hold that up.
+    silent_since: Instant,
 }
 
 impl Outbox {
@@ -208,11 +211,15 @@ impl Outbox {
 
     /// Sends what is on its way again, from this request on.
     pub(crate) fn send_again(&self, by: &impl Submit, from: u64) {
-        let mut state = self.state();
-        let State { run, sent, .. } = &mut *state;
-        for sent in sent.iter_mut().filter(|sent| sent.sequence >= from) {
-            sent.at = Instant::now();
+        self.send_copies(&mut self.state(), by, |sent| sent.sequence >= from);
+    }
+
+    fn send_copies(&self, state: &mut State, by: &impl Submit, is_due: impl Fn(&Sent) -> bool) {
+        let State { run, sent, .. } = state;
+        for sent in sent.iter_mut().filter(|sent| is_due(sent)) {
             by.submit(self.shard, self.request(*run, sent.sequence, &sent.commands));
+            sent.at = Instant::now();
+            sent.silent_since = sent.at;
         }
     }
 
@@ -251,11 +258,17 @@ impl Outbox {
 
     /// Sends what is on its way again where nothing was heard for too long, while so many bytes are on their way in all. To be
     /// called a few times a second.
-    pub(crate) fn nudge(&self, by: &impl Submit, under_way: usize) {
+    ///
+    /// `is_held_up` says whether the link to the leader still carries what was sent at a time. That is not sent again, and the
+    /// leader is not silent about what it has yet to get.
+    pub(crate) fn nudge(&self, by: &impl Submit, under_way: usize, is_held_up: impl Fn(Instant) -> bool) {
         let patience = SILENCE + Duration::from_secs((under_way / SLOW_LINK_BYTES) as u64);
-        let silent = self.state().sent.front().is_some_and(|sent| sent.at.elapsed() > patience);
-        if silent {
-            self.send_again(by, 0);
+        let mut state = self.state();
+        for sent in state.sent.iter_mut().filter(|sent| is_held_up(sent.at)) {
+            sent.silent_since = Instant::now();
+        }
+        if state.sent.front().is_some_and(|sent| sent.silent_since.elapsed() > patience) {
+            self.send_copies(&mut state, by, |sent| !is_held_up(sent.at));
         }
     }
 
@@ -264,7 +277,8 @@ impl Outbox {
             let Some((commands, waiters)) = state.next() else { return };
             state.last += 1;
             by.submit(self.shard, self.request(state.run, state.last, &commands));
-            state.sent.push_back(Sent { sequence: state.last, commands, waiters, at: Instant::now() });
+            let at = Instant::now();
+            state.sent.push_back(Sent { sequence: state.last, commands, waiters, at, silent_since: at });
         }
     }
 
@@ -451,7 +465,7 @@ mod tests {
         while sizes.0.borrow().len() == 1 {
             seconds += 1;
             tokio::time::advance(Duration::from_secs(1)).await;
-            outbox.nudge(&sizes, outbox.under_way());
+            outbox.nudge(&sizes, outbox.under_way(), |_| false);
         }
         seconds
     }
@@ -460,6 +474,24 @@ mod tests {
     async fn a_large_message_is_not_sent_again_while_a_slow_link_may_carry_it() {
         assert!(sent_again_after(1).await <= 2);
         assert!(sent_again_after(16 << 20).await > 60);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_sent_again_only_when_the_leader_has_got_it_and_is_silent() {
+        let (outbox, seen) = (Outbox::new(1, 1, 1, Backlog::new(64 << 20)), Seen::default());
+        let first = Instant::now();
+        for _ in 0..2 {
+            push(&outbox, &seen);
+            tokio::time::advance(60 * SILENCE).await;
+            outbox.nudge(&seen, 0, |_| true);
+        }
+        assert_eq!(seen.0.take(), [1, 2]);
+        // The first has come there, and the second is still on its way.
+        for copies in [vec![], vec![1_u64], vec![], vec![]] {
+            tokio::time::advance(SILENCE).await;
+            outbox.nudge(&seen, 0, |sent| sent > first);
+            assert_eq!(seen.0.take(), copies);
+        }
     }
 
     #[tokio::test]

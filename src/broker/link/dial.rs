@@ -167,6 +167,12 @@ impl Peer {
         }
     }
 
+    /// Whether what was told at that time is late, and may still be on its way: a copy would only wait behind it.
+    pub(crate) fn holds_up(&self, told: Instant) -> bool {
+        let slot = self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner);
+        slot.as_ref().is_some_and(|open| open.pings.holds_up(told))
+    }
+
     async fn ask(
         &self,
         lane: usize,

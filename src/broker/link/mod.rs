@@ -9,7 +9,7 @@
 //! | `connection.rs` | an open connection: frames out and in, pings |
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
 //! | `dial.rs` | connections to one other node, kept up |
-//! | `pings.rs` | how long the pings of a connection take |
+//! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
 

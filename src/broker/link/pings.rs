@@ -1,4 +1,6 @@
 //! How long the pings of a connection take. They wait for no disk, so they tell a slow network from a slow disk.
+//!
+//! They wait behind all other frames, there and back. So an answered one also tells how far the other node has read.
 
 use std::{
     collections::VecDeque,
@@ -12,6 +14,8 @@ use tokio::time::Instant;
 pub(super) const PING: Duration = Duration::from_millis(500);
 /// So many pings on end make a connection slow. They are counted and not timed: a node that was held up has missed only a few.
 const COUNTED: usize = 10;
+/// Within this time a ping goes out behind a frame and is answered, where nothing holds it up.
+const THROUGH: Duration = PING.saturating_mul(2);
 
 /// The last pings of one connection. They have no numbers, and are answered in their order.
 #[derive(Default)]
@@ -21,6 +25,8 @@ pub(super) struct Pings(Mutex<State>);
 struct State {
     last_sent: Option<Instant>,
     unanswered: u32,
+    /// When the last one that was answered went out.
+    read_until: Option<Instant>,
     /// Those of the last ones that were answered.
     round_trips: VecDeque<Duration>,
 }
@@ -38,6 +44,7 @@ impl Pings {
         let mut state = self.state();
         let (Some(last_sent), Some(later)) = (state.last_sent, state.unanswered.checked_sub(1)) else { return };
         state.unanswered = later;
+        state.read_until = last_sent.checked_sub(PING * later);
         if state.round_trips.len() == COUNTED {
             state.round_trips.pop_front();
         }
@@ -47,6 +54,11 @@ impl Pings {
     /// Whether each of the last ones took longer than this.
     pub(super) fn are_slower_than(&self, limit: Duration) -> bool {
         self.state().round_trips.iter().filter(|took| **took > limit).count() == COUNTED
+    }
+
+    /// Whether a frame that either end sent at that time should be through by now, and may still be on its way.
+    pub(super) fn holds_up(&self, sent: Instant) -> bool {
+        sent.elapsed() >= THROUGH && self.state().read_until.is_none_or(|until| until <= sent)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -81,5 +93,21 @@ mod tests {
         advance(LIMIT / 2).await;
         pings.answered();
         assert!(!pings.are_slower_than(LIMIT));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_is_held_up_until_a_ping_behind_it_is_answered() {
+        let pings = Pings::default();
+        pings.sent();
+        let sent = Instant::now();
+        for _ in 0..4 {
+            assert_eq!(pings.holds_up(sent), sent.elapsed() >= THROUGH);
+            advance(PING).await;
+            pings.sent();
+        }
+        pings.answered();
+        assert!(pings.holds_up(sent), "that one was in front of it");
+        pings.answered();
+        assert!(!pings.holds_up(sent));
     }
 }

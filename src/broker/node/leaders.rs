@@ -251,8 +251,11 @@ impl Inner {
         let is_led_here = |outbox: &Arc<Outbox>| self.leaders.of(outbox.shard()) == Some(self.id());
         let (here, elsewhere): (Vec<_>, Vec<_>) = self.all_outboxes().into_iter().partition(is_led_here);
         let under_way = elsewhere.iter().map(|outbox| outbox.under_way()).sum();
-        here.iter().for_each(|outbox| outbox.nudge(self, 0));
-        elsewhere.iter().for_each(|outbox| outbox.nudge(self, under_way));
+        here.iter().for_each(|outbox| outbox.nudge(self, 0, |_| false));
+        for outbox in elsewhere {
+            let link = self.leaders.of(outbox.shard()).and_then(|leader| self.links.peer(leader));
+            outbox.nudge(self, under_way, |sent| link.as_ref().is_some_and(|link| link.holds_up(sent)));
+        }
     }
 
     /// Whether what is sent to a node can come there.
