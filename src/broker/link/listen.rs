@@ -26,8 +26,8 @@ use super::{
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// A dialler pings more often than that; one that does not is gone.
 const SILENCE: Duration = Duration::from_secs(10);
-/// While a frame keeps coming, its dialler gets a sign of life this often. Its pings wait behind the frame, and it cannot see that
-/// move once the buffers of sockets and proxies have taken the rest.
+/// While frames keep coming and no ping, their dialler gets a sign of life this often. Its pings wait behind them, and it cannot see
+/// them move once the buffers of sockets and proxies have taken the rest.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 << 10;
 const MAX_CONNECTIONS: usize = 1024;
@@ -161,11 +161,11 @@ async fn read<R: Receive>(
     let mut requests = JoinSet::new();
     let mut since = Instant::now();
     loop {
-        let unread = buffer.len();
         while let Some(frame) = frame::take(&mut buffer)? {
             match frame.kind {
                 Kind::Ping => {
                     out.send(Kind::Pong, 0, frame.content);
+                    since = Instant::now();
                 }
                 Kind::Tell => receiver.tell(&hello, frame.content),
                 Kind::Raft | Kind::Call => {
@@ -185,9 +185,7 @@ async fn read<R: Receive>(
                 _ => {}
             }
         }
-        if buffer.len() < unread {
-            since = Instant::now();
-        } else if since.elapsed() >= SIGN_EVERY {
+        if since.elapsed() >= SIGN_EVERY {
             // Diallers of all builds pass over it. A pong would be taken for the answer to one of their pings.
             out.send(Kind::Ping, 0, Bytes::new());
             since = Instant::now();
@@ -321,6 +319,18 @@ mod tests {
             assert_eq!(Bytes::copy_from_slice(&sign), frame::head(Kind::Ping, 0, &[], 0));
         }
         assert!(timeout(SILENCE / 2, near.read_exact(&mut sign)).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dialler_gets_signs_of_life_while_its_pings_wait_behind_many_small_frames() {
+        let (seen, lanes) = (Arc::new(Seen::default()), Arc::new(Lanes::default()));
+        let (mut near, _served) = greeted(&seen, &lanes, Hello::default()).await;
+        let mut sign = [0; frame::HEAD_BYTES];
+        for _ in 0..5 {
+            sleep(SIGN_EVERY).await;
+            near.write_all(&frame::head(Kind::Tell, 0, &[], 0)).await.unwrap();
+            timeout(SIGN_EVERY, near.read_exact(&mut sign)).await.unwrap().unwrap();
+        }
     }
 
     #[tokio::test]
