@@ -17,7 +17,7 @@ use tokio::{
 
 use super::{
     Connecting, Network, Receive, Stream,
-    connection::{Asked, Outgoing, write},
+    connection::{Answer, Asked, Outgoing, write},
     frame::{self, Hello, Kind},
     pings::{PING, Pings},
 };
@@ -155,6 +155,22 @@ impl Peer {
         self.ask(WORK, limit, |out, number| out.send(Kind::Call, number, request)).await
     }
 
+    /// As [`Peer::call`], but the time for which the link holds up the call or its answer does not count towards `limit`: a second
+    /// answer would only wait behind the first. It ends after `longest` in any case, and at once where the connection is lost.
+    pub(crate) async fn call_patiently(
+        &self,
+        request: Bytes,
+        limit: Duration,
+        longest: Duration,
+    ) -> Result<Bytes, TransportError> {
+        let (answer, pings) = self.begin(WORK, |out, number| out.send(Kind::Call, number, request))?;
+        tokio::select! {
+            biased;
+            answer = self.wait(answer, longest) => answer,
+            () = pings.until_overdue(limit) => Err(self.too_late(limit)),
+        }
+    }
+
     /// As [`Peer::call`], over the lane of heartbeats. Only for what is small, and needs no order with what is told.
     pub(crate) async fn call_urgently(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
         self.ask(CONTROL, limit, |out, number| out.send(Kind::Call, number, request)).await
@@ -179,21 +195,35 @@ impl Peer {
         limit: Duration,
         send: impl FnOnce(&Outgoing, u64) -> bool,
     ) -> Result<Bytes, TransportError> {
+        let (answer, _) = self.begin(lane, send)?;
+        self.wait(answer, limit).await
+    }
+
+    /// Sends a request; gives its answer to come, and the pings of the connection that it went out on.
+    fn begin(
+        &self,
+        lane: usize,
+        send: impl FnOnce(&Outgoing, u64) -> bool,
+    ) -> Result<(Answer, Arc<Pings>), TransportError> {
         let unreachable = || TransportError::Unreachable { node: self.node, reason: "it is not connected".into() };
-        let answer = {
-            let slot = self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
-            let open = slot.as_ref().ok_or_else(unreachable)?;
-            let (number, answer) = open.asked.ask();
-            if !send(&open.out, number) {
-                return Err(unreachable());
-            }
-            answer
-        };
-        let failed = |reason| TransportError::Failed { node: self.node, reason };
-        match timeout(limit, answer.wait()).await {
-            Ok(answer) => answer.map_err(failed),
-            Err(_) => Err(failed(format!("nothing came within {limit:?}"))),
+        let slot = self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
+        let open = slot.as_ref().ok_or_else(unreachable)?;
+        let (number, answer) = open.asked.ask();
+        if !send(&open.out, number) {
+            return Err(unreachable());
         }
+        Ok((answer, open.pings.clone()))
+    }
+
+    async fn wait(&self, answer: Answer, limit: Duration) -> Result<Bytes, TransportError> {
+        match timeout(limit, answer.wait()).await {
+            Ok(answer) => answer.map_err(|reason| TransportError::Failed { node: self.node, reason }),
+            Err(_) => Err(self.too_late(limit)),
+        }
+    }
+
+    fn too_late(&self, limit: Duration) -> TransportError {
+        TransportError::Failed { node: self.node, reason: format!("nothing came within {limit:?}") }
     }
 }
 
@@ -329,7 +359,7 @@ async fn read_answers(
 ) -> io::Error {
     let mut buffer = BytesMut::new();
     let mut ticks = interval(PING);
-    let (mut heard, mut taken) = (Instant::now(), 0);
+    let (mut heard, mut moved, mut taken) = (Instant::now(), Instant::now(), 0);
     loop {
         buffer.reserve(READ_BYTES);
         tokio::select! {
@@ -337,9 +367,11 @@ async fn read_answers(
             _ = ticks.tick() => {
                 let now = out.taken();
                 if std::mem::replace(&mut taken, now) != now {
-                    heard = Instant::now();
+                    moved = Instant::now();
                 }
-                if heard.elapsed() > SILENCE || out.is_overfull() {
+                let is_silent = heard.elapsed() > SILENCE;
+                pings.set_silent(is_silent);
+                if (is_silent && moved.elapsed() > SILENCE) || out.is_overfull() {
                     return io::ErrorKind::TimedOut.into();
                 }
                 out.send(Kind::Ping, 0, Bytes::new());
@@ -477,5 +509,72 @@ mod tests {
             let is_there = who_is_at(&network, "other:1", &Hello::default()).await.is_some();
             assert_eq!((is_there, begun.elapsed().as_secs()), expected);
         }
+    }
+
+    /// Whether a call of 5 s, and 100 s at most, is answered, and after how many seconds that is known. The other node sends these
+    /// pieces, one in each interval of pings.
+    async fn patient_call(pieces: Vec<Bytes>) -> (bool, u64) {
+        let (out, _waiting) = Outgoing::new();
+        let (asked, pings) = (Arc::new(Asked::default()), Arc::new(Pings::default()));
+        let peer = Peer { node: 2, address: String::new(), lanes: Default::default(), _tasks: JoinSet::new() };
+        let open = Open { out: out.clone(), asked: asked.clone(), pings: pings.clone(), level: 0 };
+        *peer.lanes[WORK].lock().unwrap() = Some(open);
+        let (mut near, mut far) = tokio::io::duplex(4096);
+        let send = async {
+            sleep(PING / 2).await;
+            for piece in pieces {
+                far.write_all(&piece).await.unwrap();
+                sleep(PING).await;
+            }
+        };
+        let read = async {
+            read_answers(&mut near, &out, &asked, &pings).await;
+            asked.lost();
+        };
+        let begun = Instant::now();
+        let call = async {
+            let answer = peer.call_patiently(Bytes::new(), Duration::from_secs(5), Duration::from_secs(100)).await;
+            (answer.is_ok(), begun.elapsed().as_secs())
+        };
+        futures::future::join3(call, send, read).await.0
+    }
+
+    /// The head of an answer of so many bytes, and so many of these.
+    fn answer_of(bytes: usize, sent: usize) -> Vec<Bytes> {
+        [vec![frame::head(Kind::Answer, 0, &[], bytes)], vec![Bytes::from_static(b"x"); sent]].concat()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_keeps_coming_is_waited_for_but_not_without_end() {
+        assert_eq!(patient_call(answer_of(120, 120)).await, (true, 60));
+        assert_eq!(patient_call(answer_of(400, 400)).await, (false, 100));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_patient_call_ends_as_soon_as_any_other_where_no_answer_is_on_its_way() {
+        let pongs = vec![frame::head(Kind::Pong, 0, &[], 0); 40];
+        assert_eq!(patient_call(pongs).await, (false, 5));
+        assert_eq!(patient_call(answer_of(120, 0)).await, (false, 3), "the link has fallen silent");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_waited_for_on_a_link_that_takes_large_frames_and_brings_nothing_back() {
+        let (out, waiting) = Outgoing::new();
+        let (asked, pings) = (Asked::default(), Pings::default());
+        let (mut near, _far) = tokio::io::duplex(1);
+        let send = async {
+            for _ in 0..20 {
+                out.send(Kind::Tell, 0, Bytes::from(vec![0; 1 << 20]));
+                sleep(PING).await;
+            }
+        };
+        let is_overdue = tokio::select! {
+            biased;
+            _ = write(sink(), waiting) => false,
+            _ = read_answers(&mut near, &out, &asked, &pings) => false,
+            () = send => false,
+            () = pings.until_overdue(Duration::from_secs(5)) => true,
+        };
+        assert!(is_overdue);
     }
 }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// How often a ping goes out.
 pub(super) const PING: Duration = Duration::from_millis(500);
@@ -27,6 +27,8 @@ struct State {
     unanswered: u32,
     /// When the last one that was answered went out.
     read_until: Option<Instant>,
+    /// Nothing comes back, not even a sign of life.
+    is_silent: bool,
     /// Those of the last ones that were answered.
     round_trips: VecDeque<Duration>,
 }
@@ -51,6 +53,11 @@ impl Pings {
         state.round_trips.push_back(last_sent.elapsed() + PING * later);
     }
 
+    /// A connection on which nothing comes back is kept while its large frames are taken. Nothing is waited for on it.
+    pub(super) fn set_silent(&self, is_silent: bool) {
+        self.state().is_silent = is_silent;
+    }
+
     /// Whether each of the last ones took longer than this.
     pub(super) fn are_slower_than(&self, limit: Duration) -> bool {
         self.state().round_trips.iter().filter(|took| **took > limit).count() == COUNTED
@@ -58,7 +65,25 @@ impl Pings {
 
     /// Whether a frame that either end sent at that time should be through by now, and may still be on its way.
     pub(super) fn holds_up(&self, sent: Instant) -> bool {
-        sent.elapsed() >= THROUGH && self.state().read_until.is_none_or(|until| until <= sent)
+        let state = self.state();
+        !state.is_silent && sent.elapsed() >= THROUGH && state.read_until.is_none_or(|until| until <= sent)
+    }
+
+    /// Ends when the answer to a call that is sent now is overdue: after `limit`, and later by as long as the call, and what the
+    /// other node has sent by then, are held up.
+    pub(super) async fn until_overdue(&self, limit: Duration) {
+        self.until_through().await;
+        sleep(limit.saturating_sub(2 * THROUGH)).await;
+        self.until_through().await;
+    }
+
+    /// Waits until all that either end has sent so far is through.
+    async fn until_through(&self) {
+        let now = Instant::now();
+        sleep(THROUGH).await;
+        while self.holds_up(now) {
+            sleep(PING).await;
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -71,6 +71,16 @@ impl Leaders {
         self.changes.subscribe()
     }
 
+    /// Waits for so long, and then until another node is heard to lead a shard.
+    pub(super) async fn until_replaced(&self, shard: u32, leader: NodeId, at_least: Duration) {
+        tokio::time::sleep(at_least).await;
+        let mut changes = self.changes();
+        while self.of(shard) == Some(leader) {
+            // The sender lives as long as this does.
+            let _ = changes.changed().await;
+        }
+    }
+
     fn learn(&self, shard: u32, term: u64, node: NodeId) -> bool {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let before = known.get(&shard).copied();
@@ -478,6 +488,17 @@ mod tests {
         for asked in 1..3 {
             leaders.ask_anew(2, |epoch| assert_eq!((epoch, heard()), (asked, asked - 1)));
             assert_eq!(heard(), asked);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_is_waited_for_until_another_one_has_its_shard() {
+        let leaders = Leaders::default();
+        leaders.learn(1, 1, 2);
+        let mut replaced = Box::pin(leaders.until_replaced(1, 2, PAUSE));
+        for (shard, term, node, ends) in [(7, 1, 3, false), (1, 2, 2, false), (1, 3, 3, true)] {
+            leaders.learn(shard, term, node);
+            assert_eq!(tokio::time::timeout(GRACE, &mut replaced).await.is_ok(), ends);
         }
     }
 }

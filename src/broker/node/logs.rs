@@ -7,7 +7,11 @@ use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
 use tokio::time::timeout;
 
-use super::{Inner, QueuePlace, distant_reads::DistantRead, requests::ATTEMPT};
+use super::{
+    Inner, QueuePlace,
+    distant_reads::DistantRead,
+    requests::{ATTEMPT, LONGEST_ANSWER},
+};
 use crate::{
     catalogue::Retention,
     link::{Call, Reply, encode},
@@ -17,7 +21,7 @@ use crate::{
 
 /// How long a reader waits at a replica before it looks again whether that one, and the log, are still there.
 pub(super) const WAIT: Duration = Duration::from_secs(2);
-/// How long an answer may take beyond that.
+/// How long an answer may take beyond that, where the link does not hold it up.
 const DISTANCE: Duration = Duration::from_secs(5);
 
 impl Inner {
@@ -106,7 +110,7 @@ impl Inner {
             let wait = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
             let call = encode(&Call::ReadLog { shard, queue: queue.get(), from, wait });
             let peer = peer.clone();
-            async move { LogBatch::decode(peer.call(call, WAIT + DISTANCE).await.ok()?).ok() }
+            async move { LogBatch::decode(peer.call_patiently(call, WAIT + DISTANCE, LONGEST_ANSWER).await.ok()?).ok() }
         };
         self.distant_reads.read(DistantRead { node, shard, queue, from }, ask).await
     }

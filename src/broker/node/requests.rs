@@ -25,6 +25,8 @@ use crate::{
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 /// How long one attempt may take.
 pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
+/// How long an answer with messages is waited for while a narrow link carries it: twice what 16 MiB take at 1 Mbit/s.
+pub(super) const LONGEST_ANSWER: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// How long a purge goes on before whoever asked hears how far it is: well within an attempt.
 const PURGED_FOR: Duration = Duration::from_secs(1);
@@ -132,17 +134,22 @@ impl Inner {
     /// Asks whoever leads a shard, and again where that changes.
     pub(crate) async fn ask_leader(&self, shard: u32, call: &Call) -> Result<Reply, Refusal> {
         let bytes = encode(call);
-        self.ask_leader_or_again(shard, |_| bytes.clone()).await
+        self.ask_leader_or_again(shard, ATTEMPT, |_| bytes.clone()).await
     }
 
-    /// The same, where the question differs when it is asked again.
-    async fn ask_leader_or_again(&self, shard: u32, call: impl Fn(bool) -> Bytes) -> Result<Reply, Refusal> {
+    /// The same, where the question differs when it is asked again. An answer that is on its way may take `longest`.
+    async fn ask_leader_or_again(
+        &self,
+        shard: u32,
+        longest: Duration,
+        call: impl Fn(bool) -> Bytes,
+    ) -> Result<Reply, Refusal> {
         let until = Instant::now() + PATIENCE;
         let mut changes = self.leaders.changes();
         let mut again = false;
         loop {
             changes.borrow_and_update();
-            if let Some(reply) = self.ask_leader_once(shard, &call(again)).await {
+            if let Some(reply) = self.ask_leader_once(shard, &call(again), longest).await {
                 return Ok(reply);
             }
             again = true;
@@ -154,12 +161,17 @@ impl Inner {
         }
     }
 
-    async fn ask_leader_once(&self, shard: u32, call: &Bytes) -> Option<Reply> {
+    async fn ask_leader_once(&self, shard: u32, call: &Bytes, longest: Duration) -> Option<Reply> {
         let leader = self.leaders.of(shard)?;
         let reply = if leader == self.id() {
             self.answer_call(leader, decode(call).ok()?).await.ok()?
         } else {
-            decode(&self.links.peer(leader)?.call(call.clone(), ATTEMPT).await.ok()?).ok()?
+            let peer = self.links.peer(leader)?;
+            tokio::select! {
+                biased;
+                answer = peer.call_patiently(call.clone(), ATTEMPT, longest) => decode(&answer.ok()?).ok()?,
+                () = self.leaders.until_replaced(shard, leader, ATTEMPT) => return None,
+            }
         };
         (!matches!(reply, Reply::NotLeader)).then_some(reply)
     }
@@ -358,7 +370,7 @@ impl Inner {
         let (mut room, mut took) = (if memory.try_take(ROOM_TO_GET) { ROOM_TO_GET } else { LITTLE }, false);
         loop {
             let call = move |again| encode(&Call::Get { shard, queue, number, again: again || took, room });
-            match self.ask_leader_or_again(shard, call).await? {
+            match self.ask_leader_or_again(shard, LONGEST_ANSWER, call).await? {
                 Reply::NoRoom { bytes } => (room, took) = (bytes, true),
                 reply => return Ok((reply, memory)),
             }
