@@ -24,7 +24,7 @@ use tokio::sync::{Semaphore, oneshot};
 use self::{exchanges::Promised, lists::Lists};
 use crate::{
     access::Access,
-    catalogue::{Answer, BindingRecord, Command, Owner, QueueRecord, Retention, Routed},
+    catalogue::{Answer, BindingRecord, Command, Declared, Owner, QueueRecord, Retention, Routed},
     counters::Count,
     gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
     link::QueueCounts,
@@ -159,22 +159,27 @@ impl Session {
         }
     }
 
-    /// Sets memory aside for a binding until the catalogue has it. That cannot refuse it by itself: it does the same on all
-    /// nodes, whatever memory each has.
-    async fn room_for(&self, binding: &BindingRecord) -> Result<Share, Refusal> {
-        let memory = &self.node.memory_of_bindings;
+    /// Sets memory aside for what is declared until the catalogue has it. That cannot refuse it by itself: it does the same on
+    /// all nodes, whatever memory each has.
+    async fn room_for(&self, declared: Declared<'_>) -> Result<Share, Refusal> {
+        let (memory, advice) = match declared {
+            Declared::Binding(_) => (&self.node.memory_of_bindings, "bindings; remove some, use shorter patterns"),
+            Declared::Exchange(_) | Declared::Queue(_) => {
+                (&self.node.memory_of_named, "exchanges and queues; delete some")
+            }
+        };
         let room = || {
             let mut share = memory.share(Work::Reading);
-            let left = if share.try_take(binding.bytes()) { memory.most().saturating_sub(memory.taken()) } else { 0 };
-            self.node.catalogue(|catalogue| catalogue.has_room_for(self.host.as_str(), binding, left).then_some(share))
+            let left = if share.try_take(declared.bytes()) { memory.most().saturating_sub(memory.taken()) } else { 0 };
+            self.node.catalogue(|catalogue| catalogue.has_room_for(self.host.as_str(), declared, left).then_some(share))
         };
         if let Some(share) = room()? {
             return Ok(share);
         }
         // It may have been made at another node just now, or others removed.
         self.node.catch_up().await?;
-        let reason = "no memory for more bindings; remove some, use shorter patterns, or give the brokers more memory";
-        room()?.ok_or_else(|| Refusal::Precondition { reason: reason.to_owned() })
+        let reason = format!("no memory for more {advice}, or give the brokers more memory");
+        room()?.ok_or(Refusal::Precondition { reason })
     }
 
     fn may(&self, permission: Permission, queue: &QueueName) -> Result<(), Refusal> {
@@ -438,7 +443,7 @@ impl SessionPort for Session {
             return self.may_change_exchange(&binding.source);
         }
         let record = self.binding(&binding);
-        let _room = self.room_for(&record).await?;
+        let _room = self.room_for(Declared::Binding(&record)).await?;
         self.bind_to(&binding.source, record).await
     }
 

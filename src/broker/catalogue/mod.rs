@@ -6,6 +6,7 @@
 //! | `command.rs` | how it changes, and what it answers |
 //! | `state.rs` | [`Catalogue`]: all of it, and the routing that follows from it |
 //! | `apply.rs` | each command's effect |
+//! | `declared.rs` | the memory that exchanges, queues and bindings take |
 //! | `placement.rs` | which nodes hold which shards, and lead them |
 //! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
 //! | `unused.rs` | shards without queues that go, so that a node can be emptied |
@@ -20,6 +21,7 @@
 
 mod apply;
 mod command;
+mod declared;
 mod logs;
 mod lost;
 mod machine;
@@ -36,6 +38,7 @@ mod unused;
 mod users;
 
 pub(crate) use command::{Answer, Command, Denied};
+pub(crate) use declared::Declared;
 pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub(crate) use machine::CatalogueMachine;
 pub(crate) use records::{

@@ -10,6 +10,7 @@ use ferrymq_core::ExchangeKind;
 use ferrymq_queue::{Exchange, Match, QueueId};
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
+use super::declared::Declared;
 use super::logs::{LogRecords, Partitions};
 use super::parts::Parts;
 use super::records::{BindingRecord, ExchangeRecord, Owner, QueueRecord, Records, VirtualHostRecords};
@@ -47,7 +48,9 @@ pub(crate) struct Catalogue {
     routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
     names: HashMap<QueueId, (String, String)>,
     /// The memory that all bindings take, about.
-    binding_bytes: u64,
+    pub(super) binding_bytes: u64,
+    /// The memory that all exchanges and queues take, about.
+    pub(super) named_bytes: u64,
     /// The exchanges that each queue is bound to.
     bound_to: BTreeSet<(QueueId, String)>,
     /// The queues that each session has for itself.
@@ -168,9 +171,11 @@ impl Catalogue {
         let mut catalogue = Self { logs, draining, users, ..Self::default() };
         for (host, content) in &records.virtual_hosts {
             for (name, exchange) in &content.exchanges {
+                catalogue.named_bytes += Declared::Exchange(name).bytes();
                 catalogue.routes_of(host).insert(name.clone(), Bindings::new(exchange.kind));
             }
             for (name, queue) in &content.queues {
+                catalogue.named_bytes += Declared::Queue(name).bytes();
                 catalogue.index_queue(host, name, queue);
             }
             for binding in &content.bindings {
@@ -246,12 +251,6 @@ impl Catalogue {
         self.records.virtual_hosts.get(host)?.exchanges.get(name)
     }
 
-    /// Whether a binding is there, or all that are take less than so many bytes of memory.
-    pub(crate) fn has_room_for(&self, host: &str, binding: &BindingRecord, most: u64) -> bool {
-        self.binding_bytes < most
-            || self.records.virtual_hosts.get(host).is_some_and(|content| content.bindings.contains(binding))
-    }
-
     pub(super) fn add_virtual_host(&mut self, host: &str) {
         if self.records.virtual_hosts.contains_key(host) {
             return;
@@ -264,8 +263,10 @@ impl Catalogue {
 
     pub(super) fn add_exchange(&mut self, host: &str, name: &str, exchange: ExchangeRecord) {
         self.routes_of(host).insert(name.to_owned(), Bindings::new(exchange.kind));
-        if let Some(content) = self.records.virtual_hosts.get_mut(host) {
-            content.exchanges.insert(name.to_owned(), exchange);
+        if let Some(content) = self.records.virtual_hosts.get_mut(host)
+            && content.exchanges.insert(name.to_owned(), exchange).is_none()
+        {
+            self.named_bytes += Declared::Exchange(name).bytes();
         }
     }
 
@@ -276,7 +277,9 @@ impl Catalogue {
         }
         self.routes_of(host).remove(name);
         let Some(content) = self.records.virtual_hosts.get_mut(host) else { return };
-        content.exchanges.remove(name);
+        if content.exchanges.remove(name).is_some() {
+            self.named_bytes = self.named_bytes.saturating_sub(Declared::Exchange(name).bytes());
+        }
         let bindings: Vec<BindingRecord> = content.bindings_to(name).cloned().collect();
         for binding in bindings {
             content.bindings.remove(&binding);
@@ -289,8 +292,10 @@ impl Catalogue {
 
     pub(super) fn add_queue(&mut self, host: &str, name: &str, queue: QueueRecord) {
         self.index_queue(host, name, &queue);
-        if let Some(content) = self.records.virtual_hosts.get_mut(host) {
-            content.queues.insert(name.to_owned(), queue);
+        if let Some(content) = self.records.virtual_hosts.get_mut(host)
+            && content.queues.insert(name.to_owned(), queue).is_none()
+        {
+            self.named_bytes += Declared::Queue(name).bytes();
         }
     }
 
@@ -305,6 +310,7 @@ impl Catalogue {
             self.remove_binding(host, &binding, id);
         }
         let queue = self.records.virtual_hosts.get_mut(host)?.queues.remove(name)?;
+        self.named_bytes = self.named_bytes.saturating_sub(Declared::Queue(name).bytes());
         self.names.remove(&id);
         self.forget_log(host, name, id);
         if let Some(owner) = queue.exclusive {
@@ -458,7 +464,7 @@ mod tests {
         let again = Catalogue::of(records.clone(), logs.clone(), draining.clone(), users.clone());
         assert_eq!((&catalogue.bound_to, &catalogue.exclusive), (&again.bound_to, &again.exclusive));
         assert_eq!((catalogue.bound_to.len(), catalogue.exclusive.len()), (1, 1));
-        assert_eq!(catalogue.binding_bytes, again.binding_bytes);
+        assert_eq!((catalogue.binding_bytes, catalogue.named_bytes), (again.binding_bytes, again.named_bytes));
         for shard in records.shards.keys() {
             assert_eq!(catalogue.queues_of_shard(*shard), again.queues_of_shard(*shard));
         }

@@ -39,6 +39,9 @@ const FOR_CLIENTS: u64 = 4;
 const FOR_WINDOWS: u64 = 8;
 /// The part beyond which clients make no more bindings.
 const FOR_BINDINGS: u64 = 4;
+/// The part beyond which clients make no more exchanges and queues. It is not that of bindings: who may only bind would keep
+/// all others from declaring a queue.
+const FOR_NAMED: u64 = 4;
 
 /// A node's parts.
 pub(crate) struct Inner {
@@ -83,6 +86,8 @@ pub(crate) struct Inner {
     memory: Memory,
     /// What there is for bindings. Taken of it are those on their way to the catalogue, which counts the others.
     pub(crate) memory_of_bindings: Memory,
+    /// The same for exchanges and queues.
+    pub(crate) memory_of_named: Memory,
     pub(super) tasks: Mutex<JoinSet<()>>,
     /// Held while this node is formed or joins, or lets another one in.
     pub(super) joining: tokio::sync::Mutex<()>,
@@ -121,6 +126,7 @@ impl Inner {
         }
         let memory = Memory::new(settings.memory_high_water / FOR_CLIENTS);
         let memory_of_bindings = Memory::new(settings.memory_high_water / FOR_BINDINGS);
+        let memory_of_named = Memory::new(settings.memory_high_water / FOR_NAMED);
         let came_without_cluster = identity.membership.is_none();
         let consumers = Consumers::new(Memory::new(settings.memory_high_water / FOR_WINDOWS));
         let backlog = Backlog::new(settings.journal.segment_bytes);
@@ -158,6 +164,7 @@ impl Inner {
             passwords: Passwords::default(),
             memory,
             memory_of_bindings,
+            memory_of_named,
             tasks: Mutex::default(),
             joining: tokio::sync::Mutex::default(),
             deleting_left: tokio::sync::Mutex::default(),

@@ -7,9 +7,11 @@ use std::{
 };
 
 use ferrymq_broker::{Lookup, Network, Settings, Tcp};
-use ferrymq_core::{BindingDeclaration, ExchangeName, QueueName, RoutingKey, Session as _, Work};
+use ferrymq_core::{
+    BindingDeclaration, ExchangeDeclaration, ExchangeKind, ExchangeName, QueueName, RoutingKey, Session as _, Work,
+};
 
-use crate::{Cluster, in_time, until};
+use crate::{Cluster, in_time, queue, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -157,10 +159,45 @@ async fn bindings_are_made_as_long_as_there_is_memory_for_them() {
         }
         let refused = client.session.bind(long(10)).await.unwrap_err().to_string();
         assert!(refused.contains("no memory for more bindings"), "{refused}");
+        client.declare("counted apart").await;
         // Clients declare what is there each time that they connect.
         client.session.bind(long(0)).await.unwrap();
         client.session.unbind(long(0)).await.unwrap();
         client.session.bind(long(10)).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exchanges_and_queues_are_made_as_long_as_there_is_memory_for_them() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        cluster.stop(0).await;
+        // A quarter of it is for the three exchanges that are built in, a queue, and eight more exchanges.
+        cluster.start_as(Settings { memory_high_water: 32 << 10, ..cluster.settings(0) }).await;
+        cluster.all_serve().await;
+        let client = cluster.client(0).await;
+        client.declare("q").await;
+        let exchange = |number: u32| ExchangeDeclaration {
+            name: ExchangeName::new(format!("e{number}")).unwrap(),
+            kind: ExchangeKind::Direct,
+            durable: true,
+            auto_delete: false,
+            internal: false,
+        };
+        for number in 0..8 {
+            client.session.declare_exchange(exchange(number)).await.unwrap();
+        }
+        let refused = client.session.declare_exchange(exchange(8)).await.unwrap_err().to_string();
+        assert!(refused.contains("no memory for more exchanges and queues"), "{refused}");
+        for name in ["another", ""] {
+            assert_eq!(client.session.declare_queue(queue(name)).await.unwrap_err().to_string(), refused);
+        }
+        // Clients declare what is there each time that they connect.
+        client.session.declare_exchange(exchange(0)).await.unwrap();
+        client.declare("q").await;
+        client.session.delete_exchange(&exchange(0).name, false).await.unwrap();
+        client.session.declare_exchange(exchange(8)).await.unwrap();
     })
     .await;
 }
