@@ -3,6 +3,9 @@
 //! A stranger, who has not shown yet who it is, has a place only until another one needs it: of the address that has most of
 //! them, the one that came first goes. So nobody keeps others out by connecting often and saying nothing. Where many come at
 //! once, they are not accepted before those ahead of them had some time: they would all be sent away otherwise.
+//!
+//! With IPv6 a network counts as one address. Within it, too, a stranger goes of the address that has most: pods share their
+//! network with each other, and with their machine.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -57,10 +60,14 @@ struct OfAddress {
     all: usize,
     /// By number, so that the first came first.
     strangers: BTreeMap<u64, Stranger>,
+    /// How many of them are from each address of its own.
+    counts: HashMap<IpAddr, usize>,
 }
 
 #[derive(Debug)]
 struct Stranger {
+    /// Its own address, not the one that it is counted as.
+    from: IpAddr,
     since: Instant,
     /// Dropped where it loses its place, which tells it so.
     stays: oneshot::Sender<()>,
@@ -103,7 +110,9 @@ impl Places {
             let first = {
                 let taken = self.0.taken();
                 let is_full = taken.strangers >= self.0.most.of_strangers;
-                taken.first_to_go().filter(|_| is_full).map(|(_, since)| since + self.0.most.patience)
+                let greediest = if is_full { taken.greediest() } else { None };
+                let first = greediest.and_then(|(_, of_address)| of_address.first_to_go());
+                first.map(|(_, since)| since + self.0.most.patience)
             };
             let Some(at) = first.filter(|at| *at > Instant::now()) else { return };
             // Either will do.
@@ -117,8 +126,8 @@ impl Places {
     /// # Errors
     ///
     /// [`NoPlace`].
-    pub fn take(&self, address: IpAddr, is_room: bool) -> Result<(Place, Lost), NoPlace> {
-        let (most, address) = (self.0.most, counted_as(address));
+    pub fn take(&self, from: IpAddr, is_room: bool) -> Result<(Place, Lost), NoPlace> {
+        let (most, address) = (self.0.most, counted_as(from));
         let mut taken = self.0.taken();
         let of_address = taken.by_address.get(&address).map_or(0, |of_address| of_address.all);
         if of_address >= most.of_one_address && !taken.give_up_first_of(address) {
@@ -134,7 +143,8 @@ impl Places {
         let number = taken.last;
         let of_address = taken.by_address.entry(address).or_default();
         of_address.all += 1;
-        of_address.strangers.insert(number, Stranger { since: Instant::now(), stays });
+        *of_address.counts.entry(from).or_default() += 1;
+        of_address.strangers.insert(number, Stranger { from, since: Instant::now(), stays });
         Ok((Place { places: self.0.clone(), address, number, kept: Mutex::default() }, lost))
     }
 }
@@ -145,20 +155,43 @@ impl Shared {
     }
 }
 
+impl OfAddress {
+    /// Of those strangers whose own address has most, the one that came first: its number, and since when it is there.
+    fn first_to_go(&self) -> Option<(u64, Instant)> {
+        let most = self.counts.values().max();
+        let first = self.strangers.iter().find(|(_, stranger)| self.counts.get(&stranger.from) == most);
+        first.map(|(number, stranger)| (*number, stranger.since))
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Stranger> {
+        let stranger = self.strangers.remove(&number)?;
+        if let Some(count) = self.counts.get_mut(&stranger.from) {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(&stranger.from);
+            }
+        }
+        Some(stranger)
+    }
+}
+
 impl Taken {
-    /// Of the address that has most strangers the one that came first, where there is any: its address, and since when.
-    fn first_to_go(&self) -> Option<(IpAddr, Instant)> {
+    /// The address that has most strangers.
+    fn greediest(&self) -> Option<(IpAddr, &OfAddress)> {
         let greediest = self.by_address.iter().max_by_key(|(_, of_address)| of_address.strangers.len());
-        let (address, of_address) = greediest?;
-        Some((*address, of_address.strangers.first_key_value()?.1.since))
+        greediest.map(|(address, of_address)| (*address, of_address))
     }
 
     fn give_up_one(&mut self) -> bool {
-        self.first_to_go().is_some_and(|(address, _)| self.give_up_first_of(address))
+        let greediest = self.greediest().map(|(address, _)| address);
+        greediest.is_some_and(|address| self.give_up_first_of(address))
     }
 
     fn give_up_first_of(&mut self, address: IpAddr) -> bool {
-        let first = self.by_address.get_mut(&address).and_then(|of_address| of_address.strangers.pop_first());
+        let first = self.by_address.get_mut(&address).and_then(|of_address| {
+            let (number, _) = of_address.first_to_go()?;
+            of_address.remove(number)
+        });
         if first.is_some() {
             self.strangers -= 1;
             self.leave(address);
@@ -197,7 +230,7 @@ impl Place {
     pub fn keep(&self) {
         let mut taken = self.places.taken();
         let of_address = taken.by_address.get_mut(&self.address);
-        if let Some(stranger) = of_address.and_then(|of_address| of_address.strangers.remove(&self.number)) {
+        if let Some(stranger) = of_address.and_then(|of_address| of_address.remove(self.number)) {
             taken.strangers -= 1;
             self.places.fewer.notify_waiters();
             *self.kept() = Some(stranger.stays);
@@ -213,7 +246,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut taken = self.places.taken();
         let of_address = taken.by_address.get_mut(&self.address);
-        let is_stranger = of_address.is_some_and(|of_address| of_address.strangers.remove(&self.number).is_some());
+        let is_stranger = of_address.is_some_and(|of_address| of_address.remove(self.number).is_some());
         if is_stranger {
             taken.strangers -= 1;
             self.places.fewer.notify_waiters();
@@ -253,6 +286,19 @@ mod tests {
         let taken = places.0.taken();
         assert!(taken.by_address.is_empty());
         assert_eq!((taken.all, taken.strangers), (0, 0));
+    }
+
+    #[test]
+    fn within_a_network_of_ipv6_the_address_that_has_most_makes_room() {
+        let [kubelet, pod] = ["fd00::1", "fd00::2"].map(|address| address.parse::<IpAddr>().unwrap());
+        // The network has all that one address may have, or strangers all that they may.
+        for of_one_address in [4, 8] {
+            let places = Places::new(MostPlaces { of_one_address, ..places().0.most });
+            let mut probe = places.take(kubelet, true).unwrap();
+            let mut flood: Vec<_> = (0..20).map(|_| places.take(pod, true).unwrap()).collect();
+            assert!(!is_lost(&mut probe.1) && is_lost(&mut flood[0].1));
+            assert_eq!(places.0.taken().all, of_one_address.min(6));
+        }
     }
 
     #[test]
