@@ -8,6 +8,7 @@
 //! network with each other, and with their machine.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, HashMap},
     fmt,
     net::IpAddr,
@@ -33,6 +34,12 @@ pub struct MostPlaces {
     pub of_strangers: usize,
     /// How long a stranger has had its place before others are accepted that may take it.
     pub patience: Duration,
+}
+
+impl MostPlaces {
+    /// For a port that the kubelet probes. Whoever comes takes the place of another at once: to wait for one would leave the
+    /// probes with the system, behind a flood, and there nobody looks at whose they are.
+    pub const PROBED: Self = Self { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::ZERO };
 }
 
 /// Places for connections. Its clones are the same places.
@@ -176,9 +183,11 @@ impl OfAddress {
 }
 
 impl Taken {
-    /// The address that has most strangers.
+    /// The address that has most strangers; of several, the one whose stranger came first.
     fn greediest(&self) -> Option<(IpAddr, &OfAddress)> {
-        let greediest = self.by_address.iter().max_by_key(|(_, of_address)| of_address.strangers.len());
+        let greediest = self.by_address.iter().max_by_key(|(_, of_address)| {
+            (of_address.strangers.len(), Reverse(of_address.strangers.keys().next().copied()))
+        });
         greediest.map(|(address, of_address)| (*address, of_address))
     }
 
@@ -334,6 +343,27 @@ mod tests {
         let leaves = async { drop(ahead.pop()) };
         tokio::join!(places.until_welcome(), leaves);
         assert_eq!(begun.elapsed(), Duration::from_secs(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_neither_waits_behind_a_flood_from_many_addresses_nor_gives_way_to_it() {
+        let (places, begun) = (Places::new(MostPlaces::PROBED), Instant::now());
+        let mut probe = places.take(MODEST, true).unwrap();
+        let mut flood = Vec::new();
+        for last in (0..60_u8).cycle().take(1000) {
+            places.until_welcome().await;
+            flood.push(places.take(IpAddr::from([10, 0, 1, last]), true).unwrap());
+        }
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert!(!is_lost(&mut probe.1));
+    }
+
+    #[test]
+    fn of_addresses_that_have_as_many_the_stranger_that_came_first_goes() {
+        let places = places();
+        let mut all: Vec<_> =
+            (0..20_u8).map(|last| places.take(IpAddr::from([10, 0, 1, last]), true).unwrap()).collect();
+        assert!(all[14..].iter_mut().all(|(_, lost)| !is_lost(lost)));
     }
 
     #[test]

@@ -25,11 +25,6 @@ use crate::{
     token::Token,
 };
 
-/// The most connections at a time, and from one address. Whoever comes then takes the place of another: probes of the kubelet
-/// are not kept out by connections that stay open, which would end the broker.
-const PLACES: MostPlaces =
-    MostPlaces { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::from_millis(100) };
-
 /// The longest that a client may take to send the head of a request, and that a connection may be idle.
 const HEAD_LIMIT: Duration = Duration::from_secs(30);
 
@@ -74,7 +69,7 @@ async fn accept(
     app: Router,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    let places = Places::new(PLACES);
+    let places = Places::new(MostPlaces::PROBED);
     let (stop, stopping) = watch::channel(());
     let mut tasks = JoinSet::new();
     let mut shutdown = pin!(shutdown);

@@ -22,11 +22,6 @@ use crate::{
     metrics::{CONTENT, Metrics},
 };
 
-/// The most connections at a time, and from one address. Whoever comes then takes the place of another: probes of the kubelet
-/// are not kept out by connections that stay open, which would end the operator.
-const PLACES: MostPlaces =
-    MostPlaces { all: 128, of_one_address: 32, of_strangers: 128, patience: Duration::from_millis(100) };
-
 /// Whether the operator is ready: it reaches the API server, or waits for the lease of another.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Readiness(Arc<AtomicBool>);
@@ -89,7 +84,7 @@ async fn serve_answers(
 }
 
 async fn accept(listener: TcpListener, answer: impl Fn(&str) -> Answer + Clone + Send + 'static) {
-    let places = Places::new(PLACES);
+    let places = Places::new(MostPlaces::PROBED);
     loop {
         places.until_welcome().await;
         let Ok((socket, address)) = listener.accept().await else {
