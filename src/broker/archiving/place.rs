@@ -12,7 +12,7 @@ use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, ObjectError, 
 use ferrymq_replication::{Group, LogEntry, Machine};
 use tokio::time::Instant;
 
-use super::{ArchivingError, Astray};
+use super::{ArchivingError, Astray, reading::unless_lost};
 
 /// Bytes of a part of the log, before it is compressed. A part is read by whichever thread is idle, and the allocator keeps
 /// for each of them what it needed for that: large parts take many times their size of memory.
@@ -261,10 +261,7 @@ async fn follows_base<M: Machine>(
     }
     // Not every base says one: the log before it tells as well, unless it was removed.
     let Some(first) = archive.log_from(shard, 0).await?.pop() else { return Ok(()) };
-    let part = match archive.log_part(shard, first).await {
-        Err(error) if error.is_lost() => return Ok(()),
-        part => part?,
-    };
+    let Some(part) = unless_lost(archive.log_part(shard, first).await)? else { return Ok(()) };
     follows(group, part.next().saturating_sub(1), part.entries.last()).await.map(|_| ())
 }
 

@@ -27,6 +27,14 @@ where
     read_within(PATIENCE_TO_RESTORE, read).await
 }
 
+/// What was read; none where it is damaged or missing, so that the archive does not have it.
+pub(super) fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+    match read {
+        Err(error) if error.is_lost() => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Tries a read again for so long. What is damaged, missing or refused is said at once.
 async fn read_within<T, F>(patience: Duration, read: impl Fn() -> F) -> Result<T, ArchiveError>
 where

@@ -3,7 +3,7 @@
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart};
 use futures::{Stream, StreamExt as _, stream};
 
-use super::read_to_restore;
+use super::{read_to_restore, reading::unless_lost};
 use crate::catalogue::{ShardSource, Upto};
 
 /// Parts that are read ahead.
@@ -163,10 +163,7 @@ async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, A
         if oldest.is_some_and(|oldest| Base::index_in(oldest) != Base::index_in(id)) {
             break;
         }
-        let base = match read_to_restore(|| archive.base(source.group, id)).await {
-            Err(error) if error.is_lost() => continue,
-            base => base?,
-        };
+        let Some(base) = unless_lost(read_to_restore(|| archive.base(source.group, id)).await)? else { continue };
         oldest = Some(id);
         before = before.max(base.gap.map_or(base.log_from, |gap| gap.from));
     }
@@ -178,11 +175,9 @@ async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, A
 async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, ArchiveError> {
     let firsts = read_to_restore(|| archive.log_from(base.group, base.gap.map_or(0, |gap| gap.from))).await?;
     let Some(first) = firsts.into_iter().rfind(|first| *first < base.log_from) else { return Ok(None) };
-    match read_to_restore(|| archive.log_part(base.group, first)).await {
-        // As one that the base was made for.
-        Err(error) if error.is_lost() => Ok(None),
-        part => Ok((part?.next() > base.index.saturating_add(1)).then_some(first)),
-    }
+    // It may be a lost one that the base was made for.
+    let part = unless_lost(read_to_restore(|| archive.log_part(base.group, first)).await)?;
+    Ok(part.is_some_and(|part| part.next() > base.index.saturating_add(1)).then_some(first))
 }
 
 #[cfg(test)]

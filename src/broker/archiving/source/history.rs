@@ -2,7 +2,7 @@
 
 use ferrymq_archive::{Archive, ArchiveError, Base, LogPart};
 
-use crate::archiving::read_to_restore;
+use crate::archiving::{read_to_restore, reading::unless_lost};
 
 /// What tells one history of a shard from another, at an entry.
 #[derive(Clone, Copy)]
@@ -76,14 +76,6 @@ async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Optio
         }
     }
     Ok(None)
-}
-
-/// Nothing is restored of what is lost, so an archive does not have that.
-fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
-    match read {
-        Err(error) if error.is_lost() => Ok(None),
-        read => read.map(Some),
-    }
 }
 
 #[cfg(test)]

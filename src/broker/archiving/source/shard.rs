@@ -3,7 +3,7 @@
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, Gap};
 
 use crate::{
-    archiving::{SourceError, read_to_restore},
+    archiving::{SourceError, read_to_restore, reading::unless_lost},
     catalogue::{ShardSource, Upto},
 };
 
@@ -77,11 +77,8 @@ async fn before_gap(
     }
     // Only commands have a time, and a part may have none, as after an election in an idle shard.
     for first in firsts.iter().rev().filter(|first| **first < gap.from) {
-        let part = match read_to_restore(|| archive.log_part(group, *first)).await {
-            // No replay gets past it: one that needs it names it.
-            Err(error) if error.is_lost() => continue,
-            part => part?,
-        };
+        // No replay gets past one that is lost: one that needs it names it.
+        let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, *first)).await)? else { continue };
         let commands = part.entries.iter().filter(|entry| entry.command.is_some());
         if let Some(latest) = commands.map(|entry| entry.time).max() {
             return Ok(if latest >= time { upto } else { all_before });
@@ -120,9 +117,8 @@ async fn has_its_log(archive: &Archive, base: &Base) -> Result<bool, ArchiveErro
         if base.is_whole(ends) || first > ends {
             break;
         }
-        match read_to_restore(|| archive.log_part(base.group, first)).await {
-            Err(error) if error.is_lost() => {}
-            part => ends = ends.max(part?.next()),
+        if let Some(part) = unless_lost(read_to_restore(|| archive.log_part(base.group, first)).await)? {
+            ends = ends.max(part.next());
         }
     }
     Ok(base.is_whole(ends))
