@@ -44,6 +44,12 @@ pub(super) struct Remains {
 }
 
 impl Remains {
+    /// What a node says that it has; none where it answers something else.
+    pub(super) fn told_in(reply: &Reply) -> Option<Self> {
+        let Reply::Shard { there, stuck, last, sides } = reply else { return None };
+        Some(Self { there: *there, stuck: *stuck, last: *last, sides: sides.clone() })
+    }
+
     /// There is a replica that is not open: what it has is not known.
     pub(super) fn is_closed(&self) -> bool {
         self.there && !self.stuck && self.sides.is_empty()
@@ -201,10 +207,8 @@ impl Inner {
             return Some(self.remains(shard));
         }
         let reply = self.links.peer(node)?.call(encode(&Call::HasShard { shard }), ANSWERS_WITHIN).await.ok()?;
-        match decode(&reply).ok()? {
-            Reply::Shard { there, stuck, last, sides } => Some(Remains { there, stuck, last, sides }),
-            _ => None,
-        }
+        let reply: Reply = decode(&reply).ok()?;
+        Remains::told_in(&reply)
     }
 
     /// How this node sees a group of which it has a replica, and the last entry of its log; nothing where it never was part of it.

@@ -122,7 +122,7 @@ impl Found {
 
 /// Whether a node says that it has a catalogue which is not open: it names no last entry then, as one does that is empty.
 fn is_opening(reply: &Reply) -> bool {
-    matches!(reply, Reply::Shard { there: true, stuck: false, sides, .. } if sides.is_empty())
+    Remains::told_in(reply).is_some_and(|remains| remains.is_closed())
 }
 
 /// What was decided, as the catalogue is told.
