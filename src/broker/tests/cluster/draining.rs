@@ -211,11 +211,11 @@ async fn a_node_that_is_away_with_the_only_mirror_of_a_shard_does_not_count_as_e
         cluster.client(0).await.declare("q").await;
         cluster.all_healthy().await;
         cluster.stop(2).await;
-        // The catalogue may be choosing a leader.
-        while cluster.node(0).drain(2, true).await.is_err() || !cluster.seen(2).await.unwrap().draining {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        assert_ne!(cluster.seen(2).await.unwrap().replicas, 0);
+        // It waits until the catalogue has a leader, and until this node's copy has the change.
+        cluster.node(0).drain(2, true).await.unwrap();
+        let away = cluster.seen(2).await.unwrap();
+        assert!(away.draining);
+        assert_ne!(away.replicas, 0);
     })
     .await;
 }
