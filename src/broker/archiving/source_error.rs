@@ -27,6 +27,17 @@ pub enum SourceError {
         /// Why none does.
         reason: String,
     },
+    /// No base has the log that was written while it was made, and the log before them is not there.
+    #[error(
+        "the archive of shard {group} lacks what was written while its base {base} was made; restore from an earlier archive \
+         by its folder, or do without what is missing (allowPartial)"
+    )]
+    Unfinished {
+        /// The shard; 0 is the catalogue.
+        group: u32,
+        /// The last base.
+        base: String,
+    },
     /// The archive was only begun when it ended.
     #[error(
         "nothing of shard {group} is in the archive in {folder}, which ended before all was there that the cluster had; \

@@ -55,7 +55,25 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
         (None, _) if bases.is_empty() => Ok(None),
         // It had nothing then, or what it had is not kept any more: whoever asks for a time is not to get less than there was.
         (_, Upto::Time(_)) => Err(SourceError::NoBase { group, reason: "it begins after that time".to_owned() }),
-        _ => Err(SourceError::NoBase { group, reason: "its log does not go on behind any".to_owned() }),
+        _ => Err(match bases.last().filter(|_| lost.is_none()) {
+            Some(base) => SourceError::Unfinished { group, base: base.clone() },
+            None => SourceError::NoBase { group, reason: "its log does not go on behind any".to_owned() },
+        }),
+    }
+}
+
+/// What was found of a shard; or a base that lacks its log, where something may be left out. That is added to `missing`.
+pub(super) fn or_unfinished(
+    found: Result<Option<ShardSource>, SourceError>,
+    allow_partial: bool,
+    missing: &mut Vec<String>,
+) -> Result<Option<ShardSource>, SourceError> {
+    match &found {
+        Err(error @ SourceError::Unfinished { group, base }) if allow_partial => {
+            missing.push(error.to_string());
+            Ok(Some(ShardSource { group: *group, base: Some(base.clone()), upto: Upto::Latest, digest: None }))
+        }
+        _ => found,
     }
 }
 
