@@ -34,7 +34,8 @@ const LOOK_AT_UNUSED: Duration = Duration::from_secs(5);
 pub(super) struct Remains {
     /// There is something, or may be in data that was set aside.
     pub(super) there: bool,
-    /// By what there is, no majority can come back: too many of those who vote are no nodes any more.
+    /// It has no members, or has heard that too many of them are no nodes any more. An earlier version says so also of voters
+    /// that its catalogue does not have yet.
     pub(super) stuck: bool,
     /// Term and index of the last entry of its log; zeros where it has none.
     pub(super) last: (u64, u64),
@@ -55,29 +56,68 @@ impl Remains {
         self.there && !self.stuck && self.sides.is_empty()
     }
 
-    /// Whether a majority may vote for it, where these nodes have entries of a leader. They never do for one that has none: it came
-    /// in the place of another, and began the shard once more before it was noted that this had happened.
-    fn may_lead(&self, with_entries: &BTreeSet<NodeId>) -> bool {
-        let has_votes = |side: &Vec<NodeId>| {
-            is_majority(side.iter().filter(|node| !with_entries.contains(*node)).count(), side.len())
-        };
-        !self.stuck && (self.last.1 > 0 || self.sides.iter().all(has_votes))
+    /// Whether too many of its voters are none of these, which are all nodes of the cluster.
+    fn is_short<T>(&self, nodes: &BTreeMap<NodeId, T>) -> bool {
+        let count = |side: &[NodeId]| side.iter().filter(|node| nodes.contains_key(*node)).count();
+        self.sides.iter().any(|side| !is_majority(count(side), side.len()))
+    }
+
+    /// Whether a majority may vote for it, by the answers of all nodes. Those with entries of a leader never do for one that has
+    /// none: it came in the place of another, and began the shard once more before it was noted that this had happened.
+    fn may_lead(&self, answers: &Answers) -> bool {
+        // Until it has heard that they are gone, it keeps its links to voters that were replaced, and those may run on.
+        let is_stuck = self.stuck && (self.sides.is_empty() || self.is_short(answers));
+        let has_entries = |node: &NodeId| matches!(answers.get(node), Some(Some(it)) if it.last.1 > 0);
+        let has_votes =
+            |side: &Vec<NodeId>| is_majority(side.iter().filter(|node| !has_entries(node)).count(), side.len());
+        !is_stuck && (self.last.1 > 0 || self.sides.iter().all(has_votes))
     }
 }
+
+/// What each node of the cluster says that it has of a shard; `None` where it does not answer.
+type Answers = BTreeMap<NodeId, Option<Remains>>;
 
 /// Those that never lead a shard, whatever they say themselves: they missed a change of its members, and by those of before they
 /// need the vote of one that has more, and that cannot lead either. `said` is what all nodes of the cluster have.
 fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
-    // Not by its own word: its copy of the catalogue may be too old to have all nodes.
-    let is_short =
-        |side: &Vec<NodeId>| !is_majority(side.iter().filter(|node| said.contains_key(*node)).count(), side.len());
     let lacks_votes = |last: (u64, u64), side: &[NodeId]| {
         let voters = side.iter().filter_map(|node| said.get(node));
-        let against = voters.clone().filter(|it| it.last > last && it.sides.iter().any(is_short)).count();
+        let against = voters.clone().filter(|it| it.last > last && it.is_short(said)).count();
         against > 0 && !is_majority(voters.count() - against, side.len())
     };
     let outvoted = said.iter().filter(|(_, it)| it.sides.iter().any(|side| lacks_votes(it.last, side)));
     outvoted.map(|(node, _)| *node).collect()
+}
+
+/// What these nodes, which are all of the cluster, have of a shard of which no majority can come back. The word of a mirror is not
+/// enough for that: its copy of the catalogue may be too old to tell who is a node.
+///
+/// # Errors
+///
+/// [`PlacementRefusal`]: a majority may come back, or one of these nodes does not say what it has.
+fn lost_by(
+    shard: u32,
+    nodes: &BTreeMap<NodeId, u32>,
+    answers: &Answers,
+) -> Result<BTreeMap<NodeId, Remains>, PlacementRefusal> {
+    let said: BTreeMap<NodeId, Remains> =
+        answers.iter().filter_map(|(node, remains)| Some((*node, remains.clone()?))).collect();
+    let never_lead = if said.len() == answers.len() { outvoted(&said) } else { BTreeSet::new() };
+    for (node, ordinal) in nodes {
+        let Some(remains) = said.get(node) else {
+            return Err(PlacementRefusal::Unavailable(format!(
+                "broker {ordinal} does not answer, and may have a mirror of shard {shard}; bring it back first, with its \
+                 volume or with a new one"
+            )));
+        };
+        if remains.there && !never_lead.contains(node) && remains.may_lead(answers) {
+            return Err(PlacementRefusal::Refused(format!(
+                "shard {shard} is not lost: broker {ordinal} has a mirror of it, and enough of the others are brokers of \
+                 this cluster still; bring those back that are away"
+            )));
+        }
+    }
+    Ok(said)
 }
 
 /// The node that has most of a shard, of those that have some of its log, and whether that is all that was ever confirmed: of each
@@ -231,16 +271,19 @@ impl Inner {
     /// What this node has of a shard.
     pub(super) fn remains(&self, shard: u32) -> Remains {
         let is_damaged = self.damage.lock().unwrap_or_else(PoisonError::into_inner).is_some();
-        let (Some((view, last)), Ok(nodes)) = (self.seen(shard), self.nodes()) else {
+        // Before the nodes are read: one that comes in between must not count as gone.
+        let newest = self.catalogue(|catalogue| catalogue.records.next_node);
+        let (Some((view, last)), Ok(newest), Ok(nodes)) = (self.seen(shard), newest, self.nodes()) else {
             // One that is not open may have a majority.
             let there = self.store.holds(shard);
             return Remains { there: there || is_damaged, stuck: !there, ..Remains::default() };
         };
         // What has no members has not got far enough to lead.
         let sides = view.sides;
-        let is_short = |side: &BTreeSet<NodeId>| {
-            !is_majority(side.iter().filter(|node| nodes.contains_key(*node)).count(), side.len())
-        };
+        // One with a higher number is newer than this node's copy of the catalogue.
+        let may_vote = |node: &NodeId| *node > newest || nodes.contains_key(node);
+        let is_short =
+            |side: &BTreeSet<NodeId>| !is_majority(side.iter().filter(|node| may_vote(node)).count(), side.len());
         Remains {
             there: is_damaged || last.is_some(),
             stuck: sides.is_empty() || sides.iter().any(is_short),
@@ -276,6 +319,7 @@ impl Inner {
         if !has_begun && most.is_none() {
             return Err(has_nothing());
         }
+        let set_aside: Vec<String> = left.iter().filter(|(_, it)| it.there).map(|(node, _)| ordinal(node)).collect();
         let told = match (self.names_in(&BTreeSet::from([shard])), most) {
             (None, _) => "no queue is in it".to_owned(),
             (Some(queues), Some((node, true))) => {
@@ -286,9 +330,9 @@ impl Inner {
                  since comes again",
                 ordinal(&node)
             ),
-            (Some(queues), None) if left.is_empty() => format!("{queues} lose all of their messages, and stay"),
+            (Some(queues), None) if set_aside.is_empty() => format!("{queues} lose all of their messages, and stay"),
             (Some(queues), None) => {
-                let brokers = left.keys().map(ordinal).collect::<Vec<_>>().join(" and ");
+                let brokers = set_aside.join(" and ");
                 format!("{queues} lose all of their messages, and stay; some may lie in data that {brokers} set aside")
             }
         };
@@ -303,46 +347,31 @@ impl Inner {
         Ok(told)
     }
 
-    /// The nodes that have something of a shard.
+    /// What each of these nodes has of a shard.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: a majority may come back, or one of these nodes does not say what it has.
+    /// As [`lost_by`]; or these are not the nodes of the cluster any more.
     async fn what_is_left(
         &self,
         shard: u32,
         nodes: &BTreeMap<NodeId, u32>,
     ) -> Result<BTreeMap<NodeId, Remains>, PlacementRefusal> {
-        let asked =
-            nodes.iter().map(|(node, ordinal)| async move { (*node, ordinal, self.remains_on(*node, shard).await) });
-        let answers = join_all(asked).await;
-        let with_entries = answers.iter().filter(|(_, _, remains)| remains.as_ref().is_some_and(|it| it.last.1 > 0));
-        let with_entries: BTreeSet<NodeId> = with_entries.map(|(node, ..)| *node).collect();
-        let said: Option<BTreeMap<NodeId, Remains>> =
-            answers.iter().map(|(node, _, remains)| Some((*node, remains.clone()?))).collect();
-        let never_lead = said.as_ref().map(outvoted).unwrap_or_default();
-        let mut left = BTreeMap::new();
-        for (node, ordinal, remains) in answers {
-            match remains {
-                Some(Remains { there: false, .. }) => {}
-                Some(remains) if never_lead.contains(&node) || !remains.may_lead(&with_entries) => {
-                    left.insert(node, remains);
-                }
-                Some(_) => {
-                    return Err(PlacementRefusal::Refused(format!(
-                        "shard {shard} is not lost: broker {ordinal} has a mirror of it, and enough of the others are brokers of \
-                         this cluster still; bring those back that are away"
-                    )));
-                }
-                None => {
-                    return Err(PlacementRefusal::Unavailable(format!(
-                        "broker {ordinal} does not answer, and may have a mirror of shard {shard}; bring it back first, with its \
-                         volume or with a new one"
-                    )));
-                }
-            }
+        let left = lost_by(shard, nodes, &self.remains_on_all(nodes, shard).await)?;
+        // One that has come in meanwhile was not asked, and was taken for gone where an answer names it.
+        self.catch_up().await?;
+        if self.nodes()? != *nodes {
+            return Err(PlacementRefusal::Unavailable("a broker has just come or gone; try again".to_owned()));
         }
         Ok(left)
+    }
+
+    async fn remains_on_all(&self, nodes: &BTreeMap<NodeId, u32>, shard: u32) -> Answers {
+        let mut asked = Vec::new();
+        for &node in nodes.keys() {
+            asked.push(async move { (node, self.remains_on(node, shard).await) });
+        }
+        join_all(asked).await.into_iter().collect()
     }
 
     /// Lets go of shards that others have taken the place of: of what this node has of them, also where it was not opened
@@ -376,19 +405,61 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::fixture::leader;
 
     fn remains<const SIDES: usize>(last: (u64, u64), sides: [&[NodeId]; SIDES]) -> Remains {
         Remains { there: true, stuck: true, last, sides: sides.map(<[NodeId]>::to_vec).into() }
     }
 
+    /// The answers of nodes that have something, and of those that have nothing.
+    fn answers(some: &[(NodeId, Remains)], empty: &[NodeId]) -> Answers {
+        let empty = empty.iter().map(|node| (*node, Remains::default()));
+        some.iter().cloned().chain(empty).map(|(node, remains)| (node, Some(remains))).collect()
+    }
+
+    fn is_lost(some: &[(NodeId, Remains)], empty: &[NodeId]) -> bool {
+        let answers = answers(some, empty);
+        let nodes: BTreeMap<NodeId, u32> = answers.keys().copied().zip(0..).collect();
+        lost_by(1, &nodes, &answers).is_ok()
+    }
+
+    #[test]
+    fn a_shard_with_a_majority_is_not_lost_though_its_mirrors_say_so_by_old_catalogues() {
+        let mirror = |node: NodeId| (node, remains((2, 9), [&[1, 4, 5]]));
+        assert!(!is_lost(&[mirror(1), mirror(4), mirror(5)], &[]));
+        assert!(!is_lost(&[mirror(1), mirror(4)], &[6]));
+        assert!(is_lost(&[mirror(1)], &[6, 7]));
+        let unaware = Remains { stuck: false, ..mirror(1).1 };
+        assert!(!is_lost(&[(1, unaware)], &[6, 7]), "it has not heard yet that the others are gone");
+    }
+
+    /// An earlier version would believe it.
+    #[tokio::test]
+    async fn a_mirror_does_not_take_voters_for_gone_that_its_catalogue_does_not_have_yet() {
+        let (node, queue, _) = leader().await;
+        let shard = queue.shard + 1;
+        node.open_replica(shard, Some(BTreeSet::from([1, 2, 3]))).await.unwrap();
+        let named = async {
+            while node.remains(shard).sides.is_empty() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), named).await.unwrap();
+        assert!(!node.remains(shard).stuck);
+        node.catalogue.get().unwrap().group.machine().catalogue.records.next_node = 3;
+        assert!(node.remains(shard).stuck, "they were nodes once");
+    }
+
     #[test]
     fn who_began_a_shard_again_in_the_place_of_a_lost_mirror_never_leads_by_the_vote_of_one_that_has_more() {
         let anew = |side: &[NodeId]| Remains { stuck: false, ..remains((0, 0), [side]) };
-        let first = BTreeSet::from([1]);
-        assert!(!anew(&[1, 4]).may_lead(&first) && !remains((1, 1), [&[1, 2]]).may_lead(&first));
-        assert!(anew(&[1, 4]).may_lead(&BTreeSet::new()), "it never had a leader");
+        let led = remains((1, 1), [&[1, 2]]);
+        let first = answers(&[(1, led.clone())], &[4, 5]);
+        assert!(!anew(&[1, 4]).may_lead(&first) && !led.may_lead(&first));
+        assert!(anew(&[1, 4]).may_lead(&answers(&[], &[1, 4])), "it never had a leader");
         assert!(anew(&[1, 4, 5]).may_lead(&first), "the new ones are a majority");
-        assert!(Remains { last: (1, 1), ..anew(&[1, 4]) }.may_lead(&BTreeSet::from([1, 4])));
+        let filled = Remains { last: (1, 1), ..anew(&[1, 4]) };
+        assert!(filled.may_lead(&answers(&[(1, filled.clone()), (4, filled.clone())], &[])));
         assert!(Remains { there: true, ..Remains::default() }.may_lead(&first), "it is not open");
     }
 
