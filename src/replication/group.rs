@@ -284,6 +284,12 @@ impl<M: Machine> Group<M> {
         self.log.index().is_pristine()
     }
 
+    /// Whether this replica has no entries, and none that were purged. It may have voted, or have forgotten what it had.
+    #[must_use]
+    pub fn is_blank(&self) -> bool {
+        self.log.index().is_blank()
+    }
+
     /// Whether this replica forgot its log, and is not filled as far again: the members that it knows are of before it left.
     #[must_use]
     pub fn has_less_than_it_had(&self) -> bool {

@@ -251,7 +251,8 @@ impl Inner {
         Remains::told_in(&reply)
     }
 
-    /// How this node sees a group of which it has a replica, and the last entry of its log; nothing where it never was part of it.
+    /// How this node sees a group of which it has a replica, and the last entry of its log; none where that is blank. That
+    /// it is open says nothing: a catalogue that is old has replicas opened that were let go of long ago.
     fn seen(&self, shard: u32) -> Option<(GroupView, Option<(u64, u64)>)> {
         fn of<M: Machine>(group: &Group<M>) -> (GroupView, Option<(u64, u64)>) {
             let is_of_before = group.has_less_than_it_had();
@@ -260,7 +261,7 @@ impl Inner {
                 // It never leads by these, and they say nothing of who confirmed since.
                 view.sides.clear();
             }
-            (view, (!group.is_pristine()).then(|| group.last_entry()))
+            (view, (!group.is_blank()).then(|| group.last_entry()))
         }
         match shard {
             CATALOGUE_GROUP => self.catalogue.get().map(|open| of(&open.group)),
@@ -474,6 +475,23 @@ mod tests {
         assert_eq!(among((1, 9), &[6, 7]), BTreeSet::from([1]));
         assert!(among((1, 4), &[6, 7]).is_empty(), "it has more, and gets that vote");
         assert!(among((1, 9), &[4, 6]).is_empty(), "the other one may lead, though it does not know");
+    }
+
+    /// A node that has let go of a shard, and the last entry that it had.
+    async fn having_let_go() -> (Arc<Inner>, u32, (u64, u64)) {
+        let (node, queue, _) = leader().await;
+        let replica = node.replicas.write().unwrap().remove(&queue.shard).unwrap();
+        replica.stop().await;
+        let last = replica.group.last_entry();
+        replica.group.forget().await.unwrap();
+        (node, queue.shard, last)
+    }
+
+    #[tokio::test]
+    async fn a_node_has_nothing_of_a_shard_that_it_let_go_of_and_opens_again_by_an_old_catalogue() {
+        let (node, shard, _) = having_let_go().await;
+        node.open_replica(shard, None).await.unwrap();
+        assert_eq!(node.is_nowhere(shard).await, Some(true));
     }
 
     #[test]
