@@ -356,6 +356,18 @@ impl Store {
         self.logs().get(&group).is_some_and(|log| !log.is_blank())
     }
 
+    /// Term and index of the last entry that a group's log had when it was forgotten; zeros where it never was. The replica votes
+    /// for nobody who has less.
+    #[must_use]
+    pub fn once_had(&self, group: GroupId) -> (u64, u64) {
+        let forgotten = match self.logs().get(&group) {
+            Some(Log::Closed(index)) => index.forgotten(),
+            Some(Log::Open(log)) => log.index().forgotten(),
+            None => None,
+        };
+        forgotten.map_or((0, 0), |last| (last.leader_id.term, last.index))
+    }
+
     /// The groups of which there are entries, or that are open.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {

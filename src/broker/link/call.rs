@@ -137,12 +137,14 @@ pub(crate) enum Reply {
         open: bool,
     },
     /// Whether there is anything of a shard; and whether no majority of it can come back, by what there is. Then term and index of
-    /// the last entry of its log, zeros where there is none; and who votes, as far as that says.
+    /// the last entry of its log, zeros where there is none; and who votes, as far as that says. Then the last entry that it had when
+    /// it let go of the shard; zeros where it never did, or is of an earlier version.
     Shard {
         there: bool,
         stuck: bool,
         last: (u64, u64),
         sides: Vec<Vec<u64>>,
+        had: (u64, u64),
     },
     /// The message that a get took has so many bytes, which is more than there is room for.
     NoRoom {
@@ -426,6 +428,8 @@ mod tests {
         assert!(decode::<Notice>(&[200]).is_err());
         let purged = encode(&Reply::Purged { messages: 9, left: None });
         assert!(matches!(decode(&purged[..purged.len() - 1]), Ok(Reply::Purged { messages: 9, left: None })));
+        let shard = encode(&Reply::Shard { there: true, stuck: true, last: (1, 2), sides: Vec::new(), had: (3, 4) });
+        assert!(matches!(decode(&shard[..shard.len() - 2]), Ok(Reply::Shard { last: (1, 2), had: (0, 0), .. })));
         let count = encode(&Call::Count { shard: 1, queues: vec![7], for_client: true });
         assert!(matches!(decode(&count[..count.len() - 1]), Ok(Call::Count { for_client: false, .. })));
     }

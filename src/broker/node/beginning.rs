@@ -57,7 +57,7 @@ mod tests {
             said.insert(1, first);
             is_new(&BTreeSet::from([1, 2, 3]), &said)
         };
-        let never_led = Remains { there: true, stuck: true, last: (0, 0), sides: vec![vec![1, 2, 3]] };
+        let never_led = Remains { there: true, stuck: true, last: (0, 0), sides: vec![vec![1, 2, 3]], had: (0, 0) };
         assert_eq!(by(Some(Remains { last: (1, 2), ..never_led.clone() }), [4, 5]), Some(false));
         assert_eq!(by(Some(never_led), [4, 5]), Some(true));
         assert_eq!(by(Some(Remains { there: true, ..Remains::default() }), [4, 5]), None, "it is not open");

@@ -42,13 +42,15 @@ pub(super) struct Remains {
     /// Who votes, as far as it knows; while that is being changed, those before and those after. Nobody where it forgot, and
     /// has less than it had.
     pub(super) sides: Vec<Vec<NodeId>>,
+    /// The last entry that it had when it let go of the shard; zeros where it never did. It votes for nobody who has less.
+    pub(super) had: (u64, u64),
 }
 
 impl Remains {
     /// What a node says that it has; none where it answers something else.
     pub(super) fn told_in(reply: &Reply) -> Option<Self> {
-        let Reply::Shard { there, stuck, last, sides } = reply else { return None };
-        Some(Self { there: *there, stuck: *stuck, last: *last, sides: sides.clone() })
+        let Reply::Shard { there, stuck, last, sides, had } = reply else { return None };
+        Some(Self { there: *there, stuck: *stuck, last: *last, sides: sides.clone(), had: *had })
     }
 
     /// There is a replica that is not open: what it has is not known.
@@ -78,11 +80,12 @@ impl Remains {
 type Answers = BTreeMap<NodeId, Option<Remains>>;
 
 /// Those that never lead a shard, whatever they say themselves: they missed a change of its members, and by those of before they
-/// need the vote of one that has more, and that cannot lead either. `said` is what all nodes of the cluster have.
+/// need the vote of one that has more, and that cannot lead either, or of one that had more when it let go. `said` is what all
+/// nodes of the cluster have.
 fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
     let lacks_votes = |last: (u64, u64), side: &[NodeId]| {
         let voters = side.iter().filter_map(|node| said.get(node));
-        let against = voters.clone().filter(|it| it.last > last && it.is_short(said)).count();
+        let against = voters.clone().filter(|it| it.had > last || (it.last > last && it.is_short(said))).count();
         against > 0 && !is_majority(voters.count() - against, side.len())
     };
     let outvoted = said.iter().filter(|(_, it)| it.sides.iter().any(|side| lacks_votes(it.last, side)));
@@ -127,7 +130,9 @@ pub(super) fn most_of(left: &BTreeMap<NodeId, Remains>) -> Option<(NodeId, bool)
     let (node, most) = left.iter().filter(|(node, _)| has_some(node)).max_by_key(|(_, remains)| remains.last)?;
     let counts = |node: &NodeId| has_some(node) && left.get(node).is_some_and(|remains| !remains.sides.is_empty());
     let is_covered = |side: &Vec<NodeId>| side.iter().filter(|node| counts(node)).count() * 2 >= side.len();
-    Some((*node, !most.sides.is_empty() && most.sides.iter().all(is_covered)))
+    // The shard has gone on without it then, and maybe with other members than it knows.
+    let was_left_behind = left.values().any(|remains| remains.had > most.last);
+    Some((*node, !was_left_behind && !most.sides.is_empty() && most.sides.iter().all(is_covered)))
 }
 
 impl Inner {
@@ -272,12 +277,13 @@ impl Inner {
     /// What this node has of a shard.
     pub(super) fn remains(&self, shard: u32) -> Remains {
         let is_damaged = self.damage.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+        let had = self.store.once_had(shard);
         // Before the nodes are read: one that comes in between must not count as gone.
         let newest = self.catalogue(|catalogue| catalogue.records.next_node);
         let (Some((view, last)), Ok(newest), Ok(nodes)) = (self.seen(shard), newest, self.nodes()) else {
             // One that is not open may have a majority.
             let there = self.store.holds(shard);
-            return Remains { there: there || is_damaged, stuck: !there, ..Remains::default() };
+            return Remains { there: there || is_damaged, stuck: !there, had, ..Remains::default() };
         };
         // What has no members has not got far enough to lead.
         let sides = view.sides;
@@ -290,6 +296,7 @@ impl Inner {
             stuck: sides.is_empty() || sides.iter().any(is_short),
             last: last.unwrap_or_default(),
             sides: sides.into_iter().map(|side| side.into_iter().collect()).collect(),
+            had,
         }
     }
 
@@ -358,7 +365,16 @@ impl Inner {
         shard: u32,
         nodes: &BTreeMap<NodeId, u32>,
     ) -> Result<BTreeMap<NodeId, Remains>, PlacementRefusal> {
-        let left = lost_by(shard, nodes, &self.remains_on_all(nodes, shard).await)?;
+        let first = lost_by(shard, nodes, &self.remains_on_all(nodes, shard).await)?;
+        // The answers are not of one moment. A shard that serves may have gone on, and a mirror may have let go of it, after the
+        // others had answered: what one had counts only against what they have later.
+        let mut again = self.remains_on_all(nodes, shard).await;
+        for (node, remains) in &mut again {
+            if let (Some(remains), Some(before)) = (remains, first.get(node)) {
+                remains.had = before.had;
+            }
+        }
+        let left = lost_by(shard, nodes, &again)?;
         // One that has come in meanwhile was not asked, and was taken for gone where an answer names it.
         self.catch_up().await?;
         if self.nodes()? != *nodes {
@@ -409,7 +425,7 @@ mod tests {
     use crate::node::fixture::leader;
 
     fn remains<const SIDES: usize>(last: (u64, u64), sides: [&[NodeId]; SIDES]) -> Remains {
-        Remains { there: true, stuck: true, last, sides: sides.map(<[NodeId]>::to_vec).into() }
+        Remains { there: true, stuck: true, last, sides: sides.map(<[NodeId]>::to_vec).into(), had: (0, 0) }
     }
 
     /// The answers of nodes that have something, and of those that have nothing.
@@ -492,6 +508,26 @@ mod tests {
         let (node, shard, _) = having_let_go().await;
         node.open_replica(shard, None).await.unwrap();
         assert_eq!(node.is_nowhere(shard).await, Some(true));
+    }
+
+    #[tokio::test]
+    async fn a_node_says_how_much_it_had_of_a_shard_that_it_let_go_of() {
+        let (node, shard, last) = having_let_go().await;
+        assert!(last > (0, 0));
+        assert_eq!(node.remains(shard).had, last);
+        node.open_replica(shard, None).await.unwrap();
+        assert_eq!(node.remains(shard).had, last, "it was asked for its vote");
+    }
+
+    #[test]
+    fn who_was_away_while_a_shard_moved_never_leads_by_the_vote_of_one_that_let_go_of_it() {
+        let away = |side: &[NodeId]| (1, Remains { stuck: false, ..remains((1, 5), [side]) });
+        let let_go = |had: (u64, u64)| (2, Remains { had, ..Remains::default() });
+        let last = (5, remains((1, 12), [&[3, 4, 5]]));
+        assert!(is_lost(&[away(&[1, 2, 3]), let_go((1, 9)), last.clone()], &[6, 7]));
+        assert!(!is_lost(&[away(&[1, 2, 3]), let_go((1, 5)), last], &[6, 7]), "it gets that vote");
+        // By the members that it knows it would have all that was confirmed.
+        assert_eq!(most_of(&BTreeMap::from([away(&[1, 2]), let_go((1, 9))])), Some((1, false)));
     }
 
     #[test]

@@ -231,8 +231,8 @@ impl Inner {
                 self.note_consumer_here(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
             }
             Call::HasShard { shard } => {
-                let Remains { there, stuck, last, sides } = self.remains(shard);
-                Reply::Shard { there, stuck, last, sides }
+                let Remains { there, stuck, last, sides, had } = self.remains(shard);
+                Reply::Shard { there, stuck, last, sides, had }
             }
             Call::WhatBecame { cluster_id, node, uuid } => self.what_became(&cluster_id, node, &uuid),
             Call::HasSession { run, session } => Reply::Session { open: self.has_session(run, session) },

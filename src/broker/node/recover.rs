@@ -445,7 +445,9 @@ mod tests {
     /// Its data would be set aside.
     #[test]
     fn a_node_that_misses_the_question_for_itself_is_not_taken_for_another_one() {
-        let has_data = || Ok(Some(Reply::Shard { there: true, stuck: true, last: (1, 1), sides: vec![vec![1, 2, 3]] }));
+        let has_data = || {
+            Ok(Some(Reply::Shard { there: true, stuck: true, last: (1, 1), sides: vec![vec![1, 2, 3]], had: (0, 0) }))
+        };
         assert!(matches!(Found::by(Ok(None), has_data()), Found::Unsure));
         assert!(matches!(Found::by(Err(io::ErrorKind::ConnectionReset.into()), has_data()), Found::Unsure));
     }
@@ -507,8 +509,13 @@ mod tests {
             catalogue.apply(Command::DeclareQueue { virtual_host, name, durable, auto_delete, exclusive, mirrors });
         }
         let shards = ["three", "two", "one"].map(|name| catalogue.queue("/", name).unwrap().shard);
-        let among =
-            |voters: &[NodeId]| Remains { there: true, stuck: false, last: (1, 9), sides: vec![voters.to_vec()] };
+        let among = |voters: &[NodeId]| Remains {
+            there: true,
+            stuck: false,
+            last: (1, 9),
+            sides: vec![voters.to_vec()],
+            had: (0, 0),
+        };
         let as_placed = |catalogue: &Catalogue, left: &[NodeId]| {
             let mut mirrors = Mirrors::new();
             for (shard, record) in &catalogue.records.shards {
