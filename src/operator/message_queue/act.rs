@@ -28,7 +28,7 @@ use crate::{
         scale::Step,
         scaling,
         trouble::Trouble,
-        volumes, zones,
+        unlabelled, volumes, zones,
     },
     names,
     own_brokers::recorded_id,
@@ -141,6 +141,7 @@ pub(crate) async fn look_after(
         aside("a pod on a dead machine", cluster, context, done, force(resource, ordinal, machine, observed, context))
             .await;
     }
+    done.setback = unlabelled::label(resource, cluster, observed, context).await.or(done.setback.take());
     done.setback = reclaim::take(resource, observed, context).await.or(done.setback.take());
     volumes::grow(resource, cluster, observed, context, done).await;
     if matches!(plan.forming, Forming::Finish | Forming::Done) {

@@ -35,6 +35,7 @@ mod surplus;
 pub(crate) mod trial;
 pub(crate) mod trouble;
 mod unformed;
+mod unlabelled;
 mod unnamed_image;
 pub(crate) mod update;
 mod validate;
