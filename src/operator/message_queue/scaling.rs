@@ -142,7 +142,8 @@ fn leaves_volumes() -> bool {
     crate::model::Flaw::LeaveVolumes.is_set()
 }
 
-/// Marks the volume of a broker that is emptied and leaves this cluster, or takes the mark off again.
+/// Marks the volume of a broker that is emptied and leaves this cluster, or takes the mark off again. Only in the state in
+/// which its claim was read: a later one of that name may hold anything, and would be deleted for the mark.
 async fn mark(
     resource: &MessageQueue,
     observed: &Observed,
@@ -150,11 +151,12 @@ async fn mark(
     left: Option<&str>,
     context: &Context,
 ) -> Result<(), ReconcileError> {
-    let Some(claim) = observed.claims.get(&ordinal).map(ResourceExt::name_any) else { return Ok(()) };
-    let mark = json!({"metadata": {"annotations": {EMPTIED_ANNOTATION: left}}});
-    match claims(resource, context).patch(&claim, &PatchParams::default(), &Patch::Merge(&mark)).await {
+    let Some(claim) = observed.claims.get(&ordinal) else { return Ok(()) };
+    let (name, version) = (claim.name_any(), claim.resource_version());
+    let mark = json!({"metadata": {"resourceVersion": version, "annotations": {EMPTIED_ANNOTATION: left}}});
+    match claims(resource, context).patch(&name, &PatchParams::default(), &Patch::Merge(&mark)).await {
         Ok(_) => Ok(()),
-        Err(source) => Err(ReconcileError::Write { what: format!("PersistentVolumeClaim {claim}"), source }),
+        Err(source) => Err(ReconcileError::Write { what: format!("PersistentVolumeClaim {name}"), source }),
     }
 }
 
@@ -236,4 +238,40 @@ async fn clear(
 
 fn claims(resource: &MessageQueue, context: &Context) -> Api<PersistentVolumeClaim> {
     Api::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use kube::{Client, client::Body};
+    use serde_json::Value;
+
+    use super::*;
+    use crate::{
+        fixture::{resource, rolling, settings},
+        metrics::Stores,
+        watched::resources,
+    };
+
+    #[tokio::test]
+    async fn a_later_claim_of_the_same_name_is_not_marked_as_emptied() {
+        // The claim that is there has version 8.
+        let server = |request: http::Request<Body>| async move {
+            let patch: Value = serde_json::from_slice(&request.into_body().collect_bytes().await.unwrap()).unwrap();
+            let (code, answer): (u16, Value) = match patch["metadata"]["resourceVersion"].as_str() {
+                None | Some("8") => (200, json!(PersistentVolumeClaim::default())),
+                Some(_) => (409, json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "modified"})),
+            };
+            let answer = http::Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
+            Ok::<_, tower::BoxError>(answer.unwrap())
+        };
+        let stores =
+            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let (resource, mut observed) = (resource("{storage: {size: 1Gi}}"), rolling(["new", "new", "new"]));
+        for (read, is_refused) in [("7", true), ("8", false)] {
+            observed.claims.get_mut(&2).unwrap().metadata.resource_version = Some(read.to_owned());
+            let marked = mark(&resource, &observed, 2, Some("c"), &context).await;
+            assert_eq!(marked.is_err_and(|error| error.is_conflict()), is_refused, "{read}");
+        }
+    }
 }
