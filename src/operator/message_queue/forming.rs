@@ -192,7 +192,7 @@ pub(super) fn is_unformed(node: &NodeStatus) -> bool {
 }
 
 /// It has nothing: it belongs to no cluster, or was given its place in one that was never formed.
-fn is_empty(node: &NodeStatus) -> bool {
+pub(super) fn is_empty(node: &NodeStatus) -> bool {
     is_unformed(node) || node.formed == Some(false)
 }
 

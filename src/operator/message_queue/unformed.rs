@@ -2,24 +2,29 @@
 //! that the others can do without it: it is given up where it is certain that it holds nothing. See
 //! docs/decisions/0014-machines-that-are-gone.md. Pure.
 
+use ferrymq_admin_api::NodeStatus;
 use ferrymq_api::{Cluster, FormationRecord, MessageQueue};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::{
     message_queue::{
         dereference::Observed,
-        forming::{is_unformed, is_unheard, unchanged_members},
+        forming::{is_empty, is_unformed, is_unheard, unchanged_members},
         machines::{LostVolume, command_to_give_up},
         reclaim,
     },
     names,
 };
 
-/// What is to be done about the lost volume of this broker; nothing where the status or a broker knows of a cluster.
+/// What is to be done about the lost volume of this broker; nothing where the status or a broker knows of a cluster that
+/// is formed, or can be without that broker.
 pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<LostVolume> {
     let resource = observed.resource.as_ref()?;
     let recorded = resource.status.as_ref().and_then(|status| status.formation.as_ref());
-    if recorded.is_some_and(|recorded| recorded.complete) || !observed.brokers.values().flatten().all(is_unformed) {
+    // What this resource has begun goes on with a majority. What an earlier one has begun waits for all, as nobody knows its members.
+    let knows_members = recorded.is_some_and(|recorded| !recorded.members.is_empty());
+    let waits = |node: &NodeStatus| if knows_members { is_unformed(node) } else { is_empty(node) };
+    if recorded.is_some_and(|recorded| recorded.complete) || !observed.brokers.values().flatten().all(waits) {
         return None;
     }
     let silent: Vec<String> = (0..cluster.replicas)
@@ -153,6 +158,15 @@ mod tests {
         assert_eq!(stalls(&observed), Some(false), "there is a cluster");
         let formed = lost(json!({"clusterId": "c", "time": MADE, "complete": true}));
         assert_eq!(stalls(&formed), Some(false), "it has all that is left");
+    }
+
+    #[test]
+    fn a_person_is_asked_about_a_lost_volume_where_the_others_hold_a_cluster_that_was_only_begun() {
+        let mut observed = lost(json!({"clusterId": "begun", "time": MADE}));
+        for (formed, asks) in [(Some(false), true), (None, false)] {
+            observed.brokers.insert(0, Ok(NodeStatus { formed, ..node(0, Phase::Starting, Some("begun")) }));
+            assert_eq!(stalls(&observed), Some(asks), "{formed:?}");
+        }
     }
 
     #[test]
