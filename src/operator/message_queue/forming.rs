@@ -167,8 +167,10 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
         Some(view) => view.nodes.iter().map(|node| node.ordinal).collect(),
         None => (0..cluster.replicas).collect(),
     };
-    let is_lost =
-        |ordinal: &u32| observed.lost_volumes.contains_key(ordinal) || observed.node(*ordinal).is_some_and(is_unformed);
+    let is_lost = |ordinal: &u32| {
+        observed.lost_volumes.contains_key(ordinal)
+            || observed.node(*ordinal).is_some_and(|node| has_no_vote(node, observed))
+    };
     let (lost, rest): (Vec<u32>, Vec<u32>) = members.iter().copied().partition(is_lost);
     let serves = observed.brokers.values().flatten().any(|node| node.phase == Phase::Serving);
     if serves || lost.is_empty() || rest.len() > members.len() / 2 {
@@ -185,6 +187,19 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
         members.len(),
         cluster.namespace
     ))
+}
+
+/// A broker is no help towards a majority: it is empty, or has a volume whose node was replaced, or came in and was never filled.
+fn has_no_vote(node: &NodeStatus, observed: &Observed) -> bool {
+    // Numbers only grow. One that is higher than the view has came in later, and one that it has elsewhere is only misplaced.
+    let is_replaced = observed.view.as_ref().zip(node.node_id).is_some_and(|(view, id)| {
+        view.nodes.iter().all(|member| member.id != id)
+            && view.nodes.iter().any(|member| member.ordinal == node.ordinal && member.id > id)
+    });
+    // Those that a cluster was formed with vote before they have anything.
+    let recorded = observed.resource.as_ref().and_then(|resource| resource.status.as_ref()?.formation.as_ref());
+    let is_first = recorded.is_some_and(|recorded| recorded.members.iter().any(|member| member.uuid == node.uuid));
+    is_unformed(node) || is_replaced || (node.formed == Some(false) && !is_first)
 }
 
 pub(super) fn is_unformed(node: &NodeStatus) -> bool {
@@ -284,7 +299,7 @@ fn different_clusters(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{cluster, node};
+    use crate::fixture::{cluster, node, resource, view};
 
     fn three() -> Cluster {
         cluster("{replicas: 3, storage: {size: 1Gi}}")
@@ -353,6 +368,29 @@ mod tests {
         observed.brokers.insert(2, Ok(node(2, Phase::Unformed, None)));
         observed.brokers.insert(1, Ok(node(1, Phase::Serving, Some("c"))));
         assert_eq!(few_left(&three(), &observed), None, "it takes the others in");
+    }
+
+    #[test]
+    fn a_volume_whose_node_was_replaced_or_never_filled_counts_as_lost() {
+        let mut resource = resource("{storage: {size: 1Gi}}");
+        resource.status.get_or_insert_default().formation = Some(recorded(true));
+        let mut seen = view(Vec::new());
+        seen.nodes[2].id = 4;
+        let mut observed = Observed { resource: Some(resource), view: Some(seen), ..Observed::default() };
+        observed.brokers.insert(0, Ok(node(0, Phase::Starting, Some("c"))));
+        observed.brokers.insert(1, Ok(node(1, Phase::Unformed, None)));
+        for (what, id, uuid, formed, is_lost) in [
+            ("replaced", 3, "uuid-2", Some(true), true),
+            ("never filled", 4, "later", Some(false), true),
+            ("filled", 4, "later", Some(true), false),
+            ("newer than the view", 5, "later", Some(true), false),
+            ("of another ordinal", 2, "uuid-1", None, false),
+            ("one of the first", 4, "uuid-2", Some(false), false),
+        ] {
+            let starts = node(2, Phase::Starting, Some("c"));
+            observed.brokers.insert(2, Ok(NodeStatus { node_id: Some(id), uuid: uuid.to_owned(), formed, ..starts }));
+            assert_eq!(few_left(&three(), &observed).is_some(), is_lost, "{what}");
+        }
     }
 
     #[test]
