@@ -43,6 +43,8 @@ pub(super) struct Judge {
     stays: bool,
     /// The cluster whose volumes went with it.
     ended: Option<String>,
+    /// The cluster that the status had recorded when its resource was deleted, and when that was.
+    deleted: Option<(String, u64)>,
     /// Since when the status says that all serve, and some do not.
     untrue: Option<u64>,
     /// Since when some mirror lacks something.
@@ -195,7 +197,9 @@ impl World {
             self.broken(format!("cluster {id} is formed, and {old} volumes have another one"));
         }
         let there = self.objects.get(CLUSTER).map(|cluster| cluster["status"]["formation"]["clusterId"].clone());
-        if there.as_ref().and_then(Value::as_str) != Some(id) {
+        // The call may have been under way when the resource went, with its record.
+        let was_recorded = self.judge.deleted.as_ref().is_some_and(|(old, at)| old == id && !self.is_known(Some(*at)));
+        if there.as_ref().and_then(Value::as_str) != Some(id) && !was_recorded {
             self.broken(format!("cluster {id} is formed, and the status says {there:?}"));
         }
     }
@@ -254,6 +258,8 @@ impl World {
 
     /// Somebody deletes the cluster.
     pub(super) fn judge_end(&mut self) {
+        let recorded = self.objects.get(CLUSTER).and_then(|it| it["status"]["formation"]["clusterId"].as_str());
+        self.judge.deleted = recorded.map(|id| (id.to_owned(), self.now()));
         if !self.judge.stays {
             self.judge.ended = self.brokers.clusters.last().map(|cluster| cluster.id.clone());
         }
@@ -323,5 +329,28 @@ impl World {
     pub(super) fn asks_for_bad_image(&self) -> bool {
         let cluster = self.objects.get(CLUSTER);
         cluster.and_then(|cluster| cluster["spec"]["image"].as_str()).is_some_and(|image| !is_good(image))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::model::world::lock;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cluster_may_be_formed_by_a_call_that_was_under_way_when_its_resource_went() {
+        for (id, later, wrongs) in [("c", 0, 0), ("another", 0, 1), ("c", 2 * UNDER_WAY, 1)] {
+            let shared = World::new(1, None);
+            lock(&shared).objects.put(CLUSTER, json!({"metadata": {}, "status": {"formation": {"clusterId": "c"}}}));
+            lock(&shared).judge_end();
+            lock(&shared).objects.remove(CLUSTER);
+            tokio::time::advance(Duration::from_millis(later)).await;
+            lock(&shared).judge_forming(id);
+            assert_eq!(lock(&shared).judge.broken.len(), wrongs, "{id}, {later} ms later");
+        }
     }
 }
