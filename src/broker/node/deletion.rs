@@ -97,6 +97,7 @@ impl Inner {
     /// Deletes a queue in its shard, where this node leads that.
     pub(super) async fn delete_here(&self, shard: u32, queue: u64, only: Only) -> Option<Deletion> {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        replica.prove_majority().await?;
         let (term, messages) = match replica.group.machine().close(queue, only)? {
             Closing::InUse => return Some(Deletion::InUse),
             Closing::Begun { term, messages } => (term, messages),
@@ -261,15 +262,17 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 mod tests {
     use std::collections::HashMap;
 
-    use bytes::Bytes;
-    use ferrymq_replication::Lane;
+    use bytes::{Bytes, BytesMut};
+    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_queue::{CommandWriter, Request, encode_request};
+    use ferrymq_replication::{Applied, Lane, Machine as _};
     use futures::FutureExt as _;
     use tokio::net::TcpListener;
 
     use super::*;
     use crate::{
         link::{Hello, Peer, Receive, listen},
-        node::fixture::{catalogue_of, first_request, leader, node},
+        node::fixture::{catalogue_of, first_request, leader, node, until_put},
     };
 
     /// Node 2, to which only the lane of heartbeats is open.
@@ -322,11 +325,43 @@ mod tests {
         for if_empty in [false, true] {
             let (node, queue, term) = leader().await;
             let only = Only { if_empty, if_unused: false };
-            assert_eq!(node.delete_here(queue.shard, queue.id.get(), only).now_or_never(), None);
+            until_put(&node, queue.shard, node.delete_here(queue.shard, queue.id.get(), only)).await;
             let applied_in = first_request(&node, queue.shard);
             let deletes_in = |term| applied_in(term).is_gone(queue.id);
             assert_eq!((deletes_in(term), deletes_in(term + 1)), (true, false), "{only:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_committed_nothing_since_it_was_asked_keeps_no_deletion_for_later() {
+        let (node, queue, _) = leader().await;
+        let only = Only { if_empty: true, if_unused: true };
+        assert_eq!(node.delete_here(queue.shard, queue.id.get(), only).now_or_never(), None);
+        assert!(node.outbox(queue.shard).is_idle());
+        let counts = node.replica(queue.shard).unwrap().group.machine().count(&[queue.id.get()]);
+        assert!(counts.is_some(), "the queue is not left undecided");
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_committed_nothing_since_it_was_asked_keeps_no_purge_for_later() {
+        let (node, queue, term) = leader().await;
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"m"),
+        };
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.enqueue(queue.id, &message);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        let replica = node.replica(queue.shard).unwrap();
+        replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
+
+        assert_eq!(node.purge_here(queue.shard, queue.id.get(), None).now_or_never(), None);
+        assert!(node.outbox(queue.shard).is_idle());
+        let counts = replica.group.machine().count(&[queue.id.get()]).unwrap();
+        assert_eq!(counts[0].ready, 1);
+        until_put(&node, queue.shard, node.purge_here(queue.shard, queue.id.get(), None)).await;
     }
 
     #[tokio::test]

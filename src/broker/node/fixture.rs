@@ -1,6 +1,6 @@
 //! Nodes for tests, in which nothing happens by itself.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::poll_fn, sync::Arc, task::Poll, time::Duration};
 
 use bytes::BytesMut;
 use ferrymq_journal::Options;
@@ -84,6 +84,16 @@ pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
     timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
     let term = node.replica(queue.shard).unwrap().serves().unwrap();
     (node, queue, term)
+}
+
+/// Lets something go on until it has put commands into a shard, and gives it up then.
+pub(super) async fn until_put(node: &Inner, shard: u32, asked: impl Future) {
+    let mut asked = Box::pin(asked);
+    let put = poll_fn(|context| {
+        assert!(asked.as_mut().poll(context).is_pending());
+        if node.outbox(shard).is_idle() { Poll::Pending } else { Poll::Ready(()) }
+    });
+    timeout(Duration::from_secs(30), put).await.unwrap();
 }
 
 /// Takes a node's first request to a shard out of its outbox; gives what that makes of an empty shard in a term.

@@ -1,6 +1,8 @@
 //! How a shard learns that an auto-delete queue has had a consumer, and how the queue stays that is declared again after its last
 //! one was lost with its broker: docs/decisions/0030-a-queue-that-is-declared-again.md.
 
+use std::sync::Arc;
+
 use ferrymq_core::Refusal;
 use ferrymq_queue::QueueId;
 use tokio::time::timeout;
@@ -31,7 +33,11 @@ impl Inner {
     /// The same, where this node leads the shard; `None` where whoever leads is to be asked again.
     pub(super) async fn note_consumer_here(&self, shard: u32, queue: u64) -> Option<()> {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
-        let term = replica.serves().filter(|_| replica.takes_upkeep())?;
+        let term = replica.prove_majority().await?;
+        // It may have been lost meanwhile, and the queue declared again: the note would come behind that.
+        if !replica.group.machine().has_consumer(queue, |node| self.is_within_reach(node)) {
+            return None;
+        }
         let noted = self.put_and_wait(shard, |commands| {
             commands.create(queue);
             // It is sent again until it is answered, also to a later leader, and long after the consumer was refused.
@@ -68,25 +74,48 @@ impl Inner {
 
     /// Lets renewed queues go with their last consumer again, where one that seemed lost is back: that one does not subscribe
     /// anew, and so does not say it itself.
-    pub(super) fn note_consumers(&self, shard: u32, replica: &Replica) {
-        let Some(term) = replica.serves().filter(|_| self.level() >= LEVEL_OF_RENEWAL) else { return };
+    pub(super) fn note_consumers(&self, shard: u32, replica: &Arc<Replica>) {
+        if self.level() < LEVEL_OF_RENEWAL || self.not_noted(replica).is_empty() {
+            return;
+        }
+        let Some(this) = self.itself.upgrade() else { return };
+        let replica = replica.clone();
+        self.spawn(async move {
+            // A consumer whose subscription waits for a majority is attached, too, until it is refused.
+            let Some(term) = replica.prove_majority().await else { return };
+            for queue in this.not_noted(&replica) {
+                this.put(shard, None, |commands| commands.passing_in(queue, term));
+            }
+        });
+    }
+
+    /// Auto-delete queues that have a consumer, and are not noted to go with their last one.
+    fn not_noted(&self, replica: &Replica) -> Vec<QueueId> {
         let mut queues = replica.group.machine().consumed_and_staying(|node| self.is_within_reach(node));
         let passing = self.catalogue(|catalogue| {
             queues.retain(|queue| catalogue.queue_by_id(*queue).is_some_and(|(_, _, record)| record.auto_delete));
             queues
         });
-        for queue in passing.unwrap_or_default() {
-            self.put(shard, None, |commands| commands.passing_in(queue, term));
-        }
+        passing.unwrap_or_default()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_queue::Window;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::{first_request, leader};
+    use crate::{
+        link::Attachment,
+        node::fixture::{first_request, leader, until_put},
+    };
+
+    fn attach(node: &Inner, queue: &QueuePlace) {
+        let (id, window) = (queue.id.get(), Window::default());
+        let attachment = Attachment { queue: id, consumer: 1, prefetch: None, window, priority: 0, exclusive: false };
+        assert_eq!(node.replica(queue.shard).unwrap().group.machine().attach(node.id(), &attachment), Some(true));
+    }
 
     fn raise(node: &Inner) {
         node.catalogue.get().unwrap().group.machine().catalogue.level = LEVEL_OF_RENEWAL;
@@ -96,10 +125,37 @@ mod tests {
     async fn a_consumer_that_was_given_up_counts_for_no_later_leader() {
         let (node, queue, term) = leader().await;
         raise(&node);
-        assert!(node.note_consumer(&queue).now_or_never().is_none());
+        attach(&node, &queue);
+        until_put(&node, queue.shard, node.note_consumer(&queue)).await;
         let applied_in = first_request(&node, queue.shard);
         assert!(applied_in(term).is_passing(queue.id));
         assert!(!applied_in(term + 1).is_passing(queue.id));
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_committed_nothing_since_a_consumer_came_keeps_no_note_of_it_for_later() {
+        let (node, queue, _) = leader().await;
+        raise(&node);
+        attach(&node, &queue);
+        assert!(node.note_consumer(&queue).now_or_never().is_none());
+        assert!(node.outbox(queue.shard).is_idle());
+
+        {
+            let mut machine = node.catalogue.get().unwrap().group.machine();
+            let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
+            host.queues.get_mut("q").unwrap().auto_delete = true;
+        }
+        let replica = node.replica(queue.shard).unwrap();
+        assert_eq!(node.not_noted(&replica), [queue.id]);
+        node.note_consumers(queue.shard, &replica);
+        assert!(node.outbox(queue.shard).is_idle(), "nor does its upkeep");
+    }
+
+    #[tokio::test]
+    async fn a_consumer_that_is_gone_when_a_majority_has_answered_is_not_noted() {
+        let (node, queue, _) = leader().await;
+        assert_eq!(node.note_consumer_here(queue.shard, queue.id.get()).await, None);
+        assert!(node.outbox(queue.shard).is_idle());
     }
 
     #[tokio::test]

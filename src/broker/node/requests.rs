@@ -312,6 +312,9 @@ impl Inner {
         let replica = self.replica(shard)?;
         let mut purge = replica.group.machine().purge(queue, numbers)?;
         let Some(queue) = QueueId::new(queue) else { return Some((0, None)) };
+        if purge.goes_on() {
+            replica.prove_majority().await?;
+        }
         let (begun, mut messages) = (Instant::now(), 0);
         while purge.goes_on() {
             if numbers.is_some() && begun.elapsed() > PURGED_FOR {

@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 use ferrymq_queue::{Place, QueueId};
 use ferrymq_replication::{DiskReader, Group, NodeId, task};
-use tokio::{sync::Mutex, task::JoinSet};
+use tokio::{sync::Mutex, task::JoinSet, time::timeout};
 
 use super::{Intake, ShardState, intake::Answers};
 
@@ -70,6 +70,18 @@ impl Replica {
     /// would be found each time, and all of it kept.
     pub(crate) fn takes_upkeep(&self) -> bool {
         self.serves().is_some() && !self.group.machine().is_paused()
+    }
+
+    /// Commits an empty entry, and gives the term in which this replica leads: a majority has followed it since this call. `None`
+    /// where it does not lead, has paused, or does not get that done.
+    ///
+    /// What is put into a shard cannot be taken back, and takes effect however long after its client was refused. So this comes
+    /// before whatever destroys: docs/decisions/0040-no-majority-no-deletion.md.
+    pub(crate) async fn prove_majority(&self) -> Option<u64> {
+        let term = self.serves().filter(|_| self.takes_upkeep())?;
+        let committed = async { self.group.propose(Bytes::new()).await.ok()?.applied().await.ok() };
+        timeout(PAUSE_AFTER, committed).await.ok().flatten()?;
+        self.serves().filter(|now| *now == term)
     }
 
     /// Pauses the hand-outs while no majority answers, and resumes them when one does. A leader that is cut off does not hear

@@ -31,6 +31,12 @@ impl ShardState {
         Some(Renewal::Begun { term: lead.term })
     }
 
+    /// Whether a queue has a consumer within reach.
+    pub(crate) fn has_consumer(&self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> bool {
+        let handout = self.lead.as_ref().and_then(|lead| lead.handouts.get(&queue));
+        handout.is_some_and(|handout| is_consumed(handout, &reaches))
+    }
+
     /// Queues that have a consumer within reach, and are not noted to go with their last one.
     pub(crate) fn consumed_and_staying(&self, reaches: impl Fn(NodeId) -> bool) -> Vec<QueueId> {
         let Some(lead) = &self.lead else { return Vec::new() };
