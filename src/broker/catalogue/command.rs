@@ -88,6 +88,8 @@ pub(crate) enum Command {
     RestoredPart { digest: String, at: u64, bytes: Vec<u8> },
     /// As `FormRestored`, with the catalogue that has come in parts, and has this digest and length, in the place of `saved`.
     FormOfParts { digest: String, length: u64, formation: Box<RestoredFormation> },
+    /// No majority can come back of a shard that is not restored yet: it is made of the archive again. Raises the cluster to its level.
+    RestoreAgain { shard: u32 },
 }
 
 /// What a change answered.

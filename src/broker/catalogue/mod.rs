@@ -45,7 +45,9 @@ pub(crate) use records::{
     BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, ShardRecord, TopicBindingSpec, TopicQueueSpec,
     TopicSpec, UserRecord,
 };
-pub(crate) use restoration::{NUMBERS_LEFT_OUT, Restoration, RestoredFormation, ShardSource, Upto};
+pub(crate) use restoration::{
+    LEVEL_OF_RESTORING_AGAIN, NUMBERS_LEFT_OUT, Restoration, RestoredFormation, ShardSource, Upto,
+};
 pub(crate) use state::{Catalogue, Routed};
 pub(crate) use topics::MOST_OF_A_TOPIC;
 pub(crate) use unused::LEVEL_OF_REMOVAL;

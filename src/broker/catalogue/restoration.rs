@@ -17,6 +17,9 @@ use super::{
 /// one that had it: what it sends would count as sent already.
 pub(crate) const NUMBERS_LEFT_OUT: u64 = 1 << 20;
 
+/// The level from which on a shard is made again that has lost its majority before it was restored.
+pub(crate) const LEVEL_OF_RESTORING_AGAIN: u32 = 4;
+
 /// Up to where a shard is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Upto {
@@ -137,6 +140,18 @@ impl Catalogue {
         let left = self.restoration.iter().flat_map(|restoration| restoration.left.keys());
         let lost: Vec<u32> = left.copied().filter(made_there).collect();
         lost.into_iter().for_each(|shard| self.make_anew(shard, instead));
+    }
+
+    /// A shard has lost its majority for good. Until it counts as restored no client is let in, so the archive has all of it.
+    pub(super) fn restore_again(&mut self, shard: u32) -> Answer {
+        // Whatever comes of it: who does not know this command does not get past it.
+        self.level = self.level.max(LEVEL_OF_RESTORING_AGAIN);
+        let record = self.records.shards.get(&shard).filter(|_| self.source_of(shard).is_some());
+        let maker = record.and_then(|it| it.placed_on.get(&it.preferred).or_else(|| it.placed_on.first()).copied());
+        if let Some(maker) = maker {
+            self.make_anew(shard, maker);
+        }
+        Answer::Done
     }
 
     /// A shard is made of what the archive has by this node, and as another one: some of an earlier attempt may lie on any node, and
@@ -443,6 +458,24 @@ mod tests {
         let orders = catalogue.queue("/", "orders").unwrap();
         assert!(catalogue.queues_of_shard(orders.shard).contains(&orders.id) && !catalogue.is_lost(orders.shard));
         assert!(!catalogue.is_lost(catalogue.records.next_shard + 1), "it may be made later");
+    }
+
+    #[test]
+    fn a_shard_is_restored_again_once_and_not_after_it_counts_as_restored() {
+        let (mut machine, _) = CatalogueMachine::new();
+        apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 2))));
+        let catalogue = &mut machine.catalogue;
+        let (another, preferred) = (catalogue.records.next_shard + 1, catalogue.records.shards[&1].preferred);
+        catalogue.apply(Command::ShardBegun { shard: 1 });
+        catalogue.apply(Command::ShardRestored { shard: 3 });
+        for shard in [1, 1, 3] {
+            assert_eq!(catalogue.apply(Command::RestoreAgain { shard }), Answer::Done);
+        }
+        assert_eq!((catalogue.level, catalogue.records.next_shard), (LEVEL_OF_RESTORING_AGAIN, another));
+        assert_eq!(catalogue.source_of(another).map(|source| source.group), Some(1));
+        let record = &catalogue.records.shards[&another];
+        assert!(!record.begun && record.first_voters == BTreeSet::from([preferred]));
+        assert!(catalogue.is_lost(1) && !catalogue.is_lost(3));
     }
 
     #[test]

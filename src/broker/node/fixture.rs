@@ -86,6 +86,15 @@ pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
     (node, queue, term)
 }
 
+/// Has a node lead the catalogue that it has, alone.
+pub(super) async fn lead_catalogue(node: &Inner) -> Arc<Group<CatalogueMachine>> {
+    let group = node.catalogue.get().unwrap().group.clone();
+    group.initialize(BTreeSet::from([1])).await.unwrap();
+    let mut leadership = group.leadership();
+    assert!(leadership.wait_for(|now| now.leading).await.is_ok());
+    group
+}
+
 /// Lets something go on until it has put commands into a shard, and gives it up then.
 pub(super) async fn until_put(node: &Inner, shard: u32, asked: impl Future) {
     let mut asked = Box::pin(asked);

@@ -5,10 +5,11 @@
 //! | 1 | 0.1.0 | levels |
 //! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
 //! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
+//! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
-//! that raises it once every broker is there and supports the new one. Levels 2 and 3 are not raised to for their own sake: level 2
-//! comes with the first command that needs it, and level 3 with the first queue that may, also straight from level 1. What is new
+//! that raises it once every broker is there and supports the new one. Levels 2 to 4 are not raised to for their own sake: 2 and 4
+//! come with the first command that needs them, and level 3 with the first queue that may, also straight from level 1. What is new
 //! belongs to a new level, and is not written before the cluster has that:
 //!
 //! - a command of the catalogue says its own in `Command::level`;
@@ -24,13 +25,13 @@ use tokio::time::timeout;
 
 use super::{Inner, requests::ATTEMPT};
 use crate::{
-    catalogue::{CatalogueMachine, Command, LEVEL_OF_REMOVAL},
+    catalogue::{CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN},
     link::Hello,
     refusal::unavailable,
 };
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 3;
+pub const LATEST_LEVEL: u32 = 4;
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
@@ -47,6 +48,7 @@ impl Command {
             // Unknown to brokers from before there were levels.
             Self::ShardGivenUp { .. } | Self::RestoreWithout { .. } | Self::GoOnWith { .. } => 1,
             Self::DrainWithoutUnused { .. } => LEVEL_OF_REMOVAL,
+            Self::RestoreAgain { .. } => LEVEL_OF_RESTORING_AGAIN,
             // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
             _ => 0,
         }
@@ -64,7 +66,8 @@ impl Inner {
     /// Refuses a command that another broker may not know.
     pub(super) fn may_write(&self, command: &Command) -> Result<(), Refusal> {
         let level = command.level();
-        if level == 0 || level <= self.level() || (level == LEVEL_OF_REMOVAL && self.may_remove_shards()) {
+        let raises = matches!(level, LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN);
+        if level == 0 || level <= self.level() || (raises && self.all_support(level)) {
             return Ok(());
         }
         Err(unavailable(
@@ -101,9 +104,9 @@ impl Inner {
     pub(super) async fn raise_level(&self) {
         let known = self.catalogue(|catalogue| (catalogue.is_formed(), catalogue.level, catalogue.wants_renewal));
         let Ok((true, level, wants_renewal)) = known else { return };
-        // A cluster that needs neither level 2 nor 3 keeps its way back to the version before.
-        let least = if wants_renewal { LEVEL_OF_RENEWAL } else { LEVEL_OF_RENEWAL + 1 };
-        let to = least.max(level + 1);
+        // A cluster that needs none of levels 2 to 4 keeps its way back to the version before.
+        let needs_renewal = wants_renewal && level < LEVEL_OF_RENEWAL;
+        let to = if needs_renewal { LEVEL_OF_RENEWAL } else { level.max(LEVEL_OF_RESTORING_AGAIN) + 1 };
         let leads = self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading);
         if !leads || !self.all_support(to) {
             return;
@@ -132,8 +135,19 @@ mod tests {
     use crate::{
         catalogue::NodeRecord,
         identity::Membership,
-        node::fixture::{catalogue_of, node},
+        node::fixture::{catalogue_of, lead_catalogue, leader, node},
     };
+
+    #[tokio::test]
+    async fn a_cluster_is_raised_only_as_far_as_it_needs() {
+        let (node, ..) = leader().await;
+        let group = lead_catalogue(&node).await;
+        for (wants_renewal, level) in [(false, FIRST_LEVEL), (true, LEVEL_OF_RENEWAL), (true, LEVEL_OF_RENEWAL)] {
+            group.machine().catalogue.wants_renewal = wants_renewal;
+            node.raise_level().await;
+            assert_eq!(node.level(), level);
+        }
+    }
 
     #[tokio::test]
     async fn a_node_that_was_removed_holds_the_level_back_while_it_votes_in_the_catalogue() {

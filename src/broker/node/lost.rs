@@ -3,7 +3,7 @@
 //! Such a shard never has a majority again. Another one takes its queues, which are empty then: whoever uses them goes on, and
 //! the log says what was lost. Where any node has anything of it, and be it not enough, it is kept until a person gives it up:
 //! that one may bring back the others' volumes. The other shard begins with it then: see `inherit.rs`. Nobody is asked
-//! about one that has no queues.
+//! about one that has no queues, or that is not restored yet.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,8 +26,8 @@ use crate::{
 
 /// How long a node may take to say what it has of a shard.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// How often shards without queues are looked at, while a node that was replaced is not forgotten.
-const LOOK_AT_UNUSED: Duration = Duration::from_secs(5);
+/// How often shards are looked at that nothing is lost with, while a node that was replaced is not forgotten.
+const LOOK_AT_DISPENSABLE: Duration = Duration::from_secs(5);
 
 /// What a node has of a shard.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
@@ -174,11 +174,12 @@ impl Inner {
         *before = without;
     }
 
-    /// Gives up shards without queues of which no majority can come back, while this node leads the catalogue: there is nothing
-    /// for a person to decide, and the next queues would go to them. Nothing else waits for this, which waits for other nodes.
-    pub(super) async fn give_up_unused_shards(self: Arc<Self>) {
+    /// Replaces shards of which no majority can come back, and with which nothing is lost, while this node leads the catalogue:
+    /// there is nothing for a person to decide. The next queues would go to those that have none, and no client is let in before
+    /// all are restored. Nothing else waits for this, which waits for other nodes.
+    pub(super) async fn replace_dispensable_shards(self: Arc<Self>) {
         while !self.is_stopping() {
-            sleep(LOOK_AT_UNUSED).await;
+            sleep(LOOK_AT_DISPENSABLE).await;
             let leads = self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading);
             // A node is not forgotten while a shard counts on its vote.
             if !leads || !self.has_replaced_nodes() {
@@ -186,12 +187,35 @@ impl Inner {
             }
             for (shard, _) in self.shard_records() {
                 // Who does not answer for one shard does not for the others.
-                if let Err(PlacementRefusal::Unavailable(reason)) = self.give_up_if_unused(shard).await {
-                    tracing::debug!(shard, reason, "it is not known yet whether a shard without queues is lost");
+                if let Err(PlacementRefusal::Unavailable(reason)) = self.replace_if_dispensable(shard).await {
+                    tracing::debug!(shard, reason, "a shard that may be lost is not replaced yet");
                     break;
                 }
             }
         }
+    }
+
+    async fn replace_if_dispensable(&self, shard: u32) -> Result<(), PlacementRefusal> {
+        if self.catalogue(|catalogue| catalogue.source_of(shard).is_some())? {
+            self.restore_again_if_lost(shard).await
+        } else {
+            self.give_up_if_unused(shard).await
+        }
+    }
+
+    async fn restore_again_if_lost(&self, shard: u32) -> Result<(), PlacementRefusal> {
+        // A broker that this one has not heard of may have all of it.
+        self.catch_up().await?;
+        let Some(record) = self.shard_record(shard).filter(|record| record.has_places()) else { return Ok(()) };
+        let nodes = self.nodes()?;
+        let left = self.what_is_left(shard, &nodes).await?;
+        // One that is still being made has no majority either: its members are named behind all that the archive has.
+        let is_made = record.begun || left.values().any(|remains| !remains.sides.is_empty());
+        if is_made && self.catalogue(|catalogue| catalogue.source_of(shard).is_some())? {
+            self.change(Command::RestoreAgain { shard }).await?;
+            tracing::warn!(shard, "a shard lost its majority before it was restored, and is made of the archive again");
+        }
+        Ok(())
     }
 
     async fn give_up_if_unused(&self, shard: u32) -> Result<(), PlacementRefusal> {
@@ -422,7 +446,45 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::fixture::leader;
+    use crate::{
+        catalogue::{LEVEL_OF_RESTORING_AGAIN, Restoration, ShardSource, Upto},
+        node::fixture::{lead_catalogue, leader},
+    };
+
+    #[tokio::test]
+    async fn a_shard_that_loses_its_majority_before_it_is_restored_is_made_of_the_archive_again() {
+        let (node, queue, _) = leader().await;
+        let group = lead_catalogue(&node).await;
+        let [led, being_made, short, nowhere] = [0, 1, 2, 3].map(|after| (queue.shard - 1 + after) % 12 + 1);
+        // The other one is no node any more.
+        node.open_replica(short, Some(BTreeSet::from([1, 2]))).await.unwrap();
+        while node.remains(short).sides.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        for shard in [led, nowhere] {
+            group.machine().catalogue.apply(Command::ShardBegun { shard });
+        }
+        let source = |shard: u32| (shard, ShardSource { group: shard, base: None, upto: Upto::Latest, digest: None });
+        group.machine().catalogue.restoration = Some(Restoration {
+            cluster: "shop/orders/old".into(),
+            what: "the latest".into(),
+            allow_partial: false,
+            shards: 4,
+            left: BTreeMap::from([led, being_made, short, nowhere].map(source)),
+            missing: Vec::new(),
+            problems: BTreeMap::new(),
+        });
+        let source_of = |shard: u32| node.catalogue(|it| it.source_of(shard).map(|source| source.group)).unwrap();
+
+        assert!(matches!(node.replace_if_dispensable(led).await, Err(PlacementRefusal::Refused(_))));
+        assert_eq!(node.replace_if_dispensable(being_made).await, Ok(()));
+        assert_eq!((source_of(led), source_of(being_made), node.level()), (Some(led), Some(being_made), 1));
+        for (shard, another) in [(short, 13), (nowhere, 14)] {
+            assert_eq!(node.replace_if_dispensable(shard).await, Ok(()));
+            assert_eq!((source_of(shard), source_of(another)), (None, Some(shard)));
+        }
+        assert_eq!(node.level(), LEVEL_OF_RESTORING_AGAIN);
+    }
 
     fn remains<const SIDES: usize>(last: (u64, u64), sides: [&[NodeId]; SIDES]) -> Remains {
         Remains { there: true, stuck: true, last, sides: sides.map(<[NodeId]>::to_vec).into(), had: (0, 0) }

@@ -84,7 +84,7 @@ impl Inner {
             self.spawn(this.clone().keep_up());
             self.spawn(this.clone().release_lost_nodes());
             self.spawn(this.clone().keep_logs_short());
-            self.spawn(this.clone().give_up_unused_shards());
+            self.spawn(this.clone().replace_dispensable_shards());
             self.spawn(this.clone().let_go_of_users(users));
             let current = this.clone();
             self.spawn(async move { current.stay_current().await });
