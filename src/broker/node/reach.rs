@@ -70,7 +70,7 @@ impl Inner {
     }
 
     /// Whether a node can be led from here: it gets entries, and its answers can renew a lease. This node itself counts.
-    pub(super) fn can_lead(&self, node: NodeId) -> bool {
+    pub(super) fn can_be_led(&self, node: NodeId) -> bool {
         self.can_send_entries(node) && !self.is_slow_to(node)
     }
 

@@ -61,8 +61,8 @@ impl Inner {
         if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
             return;
         }
-        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_lead(node));
-        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_lead(*node)).collect();
+        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_be_led(node));
+        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_be_led(*node)).collect();
         for &to in view.in_sync.iter().chain(&cut_off) {
             let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
             let hand_back = HandBack { shard: group.id(), term: view.leadership.term, to, run: self.run_told_by(to) };
@@ -119,7 +119,7 @@ impl Inner {
             None => is_in_sync && if_untold,
             Some(linked) if is_in_sync => has_majority(&view, |node| linked.contains(&node)),
             Some(linked) => {
-                !self.can_lead(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
+                !self.can_be_led(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
             }
         };
         told.insert(to, linked);
