@@ -63,6 +63,17 @@ impl Inner {
             && !self.is_slow_to(node)
     }
 
+    /// This node, and those that it is linked with.
+    pub(super) fn linked(&self) -> Vec<NodeId> {
+        let others = self.links.peers().into_iter().map(|(node, _)| node);
+        others.filter(|node| self.is_linked(*node)).chain([self.id()]).collect()
+    }
+
+    /// The nodes of the cluster that are not within reach.
+    pub(super) fn out_of_reach(&self) -> Vec<NodeId> {
+        self.links.peers().into_iter().map(|(node, _)| node).filter(|node| !self.is_within_reach(*node)).collect()
+    }
+
     /// Whether the network alone makes the answers of a node too late for a heartbeat: the Raft library waits for one only until
     /// the next is due.
     fn is_slow_to(&self, node: NodeId) -> bool {

@@ -1,8 +1,8 @@
 //! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that is to leave a shard, or
-//! that has no working links with a majority.
+//! that has no working links with a majority, or that reaches fewer nodes than another mirror.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{PoisonError, atomic::Ordering},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use super::{
     hand_backs::{HandBack, HandBacks},
 };
 use crate::{
+    catalogue::ShardRecord,
     link::{Call, Reply, decode, encode},
     majority::is_majority,
 };
@@ -29,61 +30,144 @@ fn has_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
     view.sides.iter().all(|side| is_majority(side.iter().filter(|node| counts(**node)).count(), side.len()))
 }
 
+/// Whether a node is to lead a shard, so that leaders are spread evenly.
+fn is_preferred(record: Option<&ShardRecord>, node: NodeId) -> bool {
+    record.is_some_and(|record| record.begun && record.preferred == node)
+}
+
+/// What is remembered from one round of moving leaders to the next.
+#[derive(Default)]
+pub(super) struct Succession {
+    hand_backs: HandBacks,
+    /// Hand-overs to a mirror that reaches more. They wait as hand-backs do: one of an earlier build gives the shard back.
+    detours: HandBacks,
+    /// Mirrors, each with a node that it is linked with and this one does not reach, as found in this round.
+    bridges: BTreeSet<(NodeId, NodeId)>,
+    /// The same of the round before.
+    bridges_before: BTreeSet<(NodeId, NodeId)>,
+}
+
+impl Succession {
+    /// Notes which of the nodes that are missed here a mirror is linked with; gives whether one of them was so a round ago too. The
+    /// links of a node that starts or ends do not all do so at one time.
+    fn note_bridges(&mut self, mirror: NodeId, linked: &[NodeId], missed: &[NodeId]) -> bool {
+        self.bridges.extend(missed.iter().filter(|node| linked.contains(node)).map(|node| (mirror, *node)));
+        self.bridges.intersection(&self.bridges_before).any(|(by, _)| *by == mirror)
+    }
+}
+
 impl Inner {
     /// Hands leadership to the nodes that are to have it.
-    pub(super) async fn move_leaders(&self, hand_backs: &mut HandBacks) {
+    pub(super) async fn move_leaders(&self, succession: &mut Succession) {
+        succession.bridges_before = std::mem::take(&mut succession.bridges);
         let mut told = Told::new();
         for (shard, record) in self.shard_records() {
             let Some(replica) = self.replica(shard) else { continue };
             // Until it has begun, only its first voters know whose votes to ask for: each of them begins it by itself. It never
             // does begin under a leader that can send no entries, so that one gives way, and any other waits.
             if record.begun || replica.group.view().voters == record.first_voters {
-                let preferred = record.begun.then_some(record.preferred);
-                self.move_leader(&*replica.group, preferred, &mut told, hand_backs).await;
+                self.move_leader(&*replica.group, Some(&record), &mut told, succession).await;
             }
         }
         if let Some(open) = self.catalogue.get() {
-            self.move_leader(&*open.group, None, &mut told, hand_backs).await;
+            self.move_leader(&*open.group, None, &mut told, succession).await;
         }
     }
 
-    /// Hands a group to the preferred node, or to any where no majority is within reach and can be led from here. Only to
-    /// one that is linked with a majority: another would not be elected, or would hand it on again.
+    /// Hands over a shard, or the catalogue, which has no record. Only to a node that is linked with a majority: another would not
+    /// be elected, or would hand it on again.
     async fn move_leader<M: Machine>(
         &self,
         group: &Group<M>,
-        preferred: Option<NodeId>,
+        record: Option<&ShardRecord>,
         told: &mut Told,
-        hand_backs: &mut HandBacks,
+        succession: &mut Succession,
     ) {
         let view = group.view();
         // One that is elected and can send no entries never gets as far as `leading`, and its heartbeats keep others from it.
         if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
             return;
         }
-        let is_isolated = !has_majority(&view, |node| self.is_within_reach(node) && self.can_be_led(node));
-        let cut_off: Vec<NodeId> = view.voters.iter().copied().filter(|node| !self.can_be_led(*node)).collect();
+        if !has_majority(&view, |node| self.is_within_reach(node) && self.can_be_led(node)) {
+            self.leave_isolated(group, &view, record, told).await;
+        } else if view.leadership.leading {
+            self.move_to_better(group, &view, record, told, succession).await;
+        }
+    }
+
+    /// Hands a group to any node, as no majority is within reach and can be led from here.
+    async fn leave_isolated<M: Machine>(
+        &self,
+        group: &Group<M>,
+        view: &GroupView,
+        record: Option<&ShardRecord>,
+        told: &mut Told,
+    ) {
+        let cut_off = self.cut_off(view);
         for &to in view.in_sync.iter().chain(&cut_off) {
-            let is_preferred = view.leadership.leading && preferred == Some(to) && self.takes_leadership(to);
-            let hand_back = HandBack { shard: group.id(), term: view.leadership.term, to, run: self.run_told_by(to) };
-            let is_handed_back = is_preferred && hand_backs.is_due(hand_back);
-            if to == self.id() || !(is_handed_back || is_isolated) {
+            let if_untold = view.leadership.leading && is_preferred(record, to) && self.takes_leadership(to);
+            if to == self.id() || !self.can_follow(group, to, if_untold, told).await {
+                continue;
+            }
+            tracing::warn!(
+                shard = group.id(),
+                to,
+                "the links between this broker and most mirrors are slow or do not fully work: another one is to lead"
+            );
+            return group.transfer_leadership(to).await;
+        }
+    }
+
+    /// Hands a group to the preferred node, or to one that is linked with a node that is out of reach from here. Either must be
+    /// linked with all that this one is: so no such move is undone by another while the links stay as they are.
+    async fn move_to_better<M: Machine>(
+        &self,
+        group: &Group<M>,
+        view: &GroupView,
+        record: Option<&ShardRecord>,
+        told: &mut Told,
+        succession: &mut Succession,
+    ) {
+        let (shard, term) = (group.id(), view.leadership.term);
+        let missed = self.out_of_reach();
+        // They are counted by the shard that leaves this node, whoever gets it.
+        let detour = HandBack { shard, term, to: self.id(), run: None };
+        let seeks_detour = !missed.is_empty() && succession.detours.is_due(detour);
+        for &to in &view.in_sync {
+            let hand_back = HandBack { shard, term, to, run: self.run_told_by(to) };
+            let is_handed_back = is_preferred(record, to) && succession.hand_backs.is_due(hand_back);
+            let may_be_detour = seeks_detour && record.is_none_or(|record| record.placed_on.contains(&to));
+            if to == self.id() || !(is_handed_back || may_be_detour) || !self.takes_leadership(to) {
                 continue;
             }
             // One of an earlier version does not say with whom it is linked, and gets its own share all the same.
-            if self.can_follow(group, to, is_preferred, told).await {
-                if is_isolated {
-                    tracing::warn!(
-                        shard = group.id(),
-                        to,
-                        "the links between this broker and most mirrors are slow or do not fully work: another one is to lead"
-                    );
-                } else {
-                    hand_backs.note(hand_back);
-                }
-                return group.transfer_leadership(to).await;
+            if !self.can_follow(group, to, is_handed_back, told).await {
+                continue;
             }
+            let linked = told.get(&to).and_then(Option::as_ref);
+            if linked.is_some_and(|linked| self.linked().iter().any(|node| !linked.contains(node))) {
+                continue;
+            }
+            if is_handed_back {
+                succession.hand_backs.note(hand_back);
+            } else if linked.is_some_and(|linked| succession.note_bridges(to, linked, &missed)) {
+                tracing::warn!(
+                    shard,
+                    to,
+                    ?missed,
+                    "another mirror reaches brokers that this one does not: it is to lead"
+                );
+                succession.detours.note(detour);
+            } else {
+                continue;
+            }
+            return group.transfer_leadership(to).await;
         }
+    }
+
+    /// The voters that cannot be led from here.
+    fn cut_off(&self, view: &GroupView) -> Vec<NodeId> {
+        view.voters.iter().copied().filter(|node| !self.can_be_led(*node)).collect()
     }
 
     fn run_told_by(&self, node: NodeId) -> Option<u64> {
@@ -142,7 +226,6 @@ impl Inner {
         if !self.accepts.load(Ordering::Relaxed) {
             return Vec::new();
         }
-        let others = self.links.peers().into_iter().map(|(node, _)| node);
-        others.filter(|node| self.is_linked(*node)).chain([self.id()]).collect()
+        self.linked()
     }
 }

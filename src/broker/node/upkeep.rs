@@ -13,7 +13,7 @@ use ferrymq_replication::{Group, NodeId};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Inner, currency::Currency, hand_backs::HandBacks, inner::OpenCatalogue};
+use super::{Inner, currency::Currency, inner::OpenCatalogue, succession::Succession};
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, ShardRecord},
     identity::Membership,
@@ -151,7 +151,7 @@ impl Inner {
         let mut seldom = Instant::now();
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
-        let mut hand_backs = HandBacks::default();
+        let mut succession = Succession::default();
         while !self.is_stopping() {
             tokio::select! {
                 biased;
@@ -183,7 +183,7 @@ impl Inner {
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;
                 self.trim_logs();
-                self.move_leaders(&mut hand_backs).await;
+                self.move_leaders(&mut succession).await;
                 self.leave_shards().await;
                 self.heal().await;
             }

@@ -128,3 +128,25 @@ fn leadership_does_not_go_round_where_all_links_are_slow() {
     };
     on_own_thread(1, None, story).unwrap();
 }
+
+#[test]
+fn a_broker_that_reaches_two_which_do_not_reach_each_other_leads_for_as_long_as_that_lasts() {
+    let story = || async {
+        let mut world = balanced().await;
+        let all: u64 = shards_led(&world).iter().sum();
+
+        world.links.cut(0, 1);
+        world.links.cut(1, 0);
+        pass_seconds(&mut world, 45).await;
+        assert_eq!(shards_led(&world), [0, 0, all]);
+        assert!(world.up().iter().all(|(_, node)| node.is_ready()));
+        let won = elections_won(&world);
+        pass_seconds(&mut world, 30).await;
+        assert_eq!(elections_won(&world), won);
+
+        world.links.heal();
+        pass_seconds(&mut world, 20).await;
+        assert!(shards_led(&world).iter().all(|led| *led > 0));
+    };
+    on_own_thread(1, None, story).unwrap();
+}
