@@ -18,7 +18,7 @@
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
 //! | `reach.rs` | with which nodes this one is linked both ways |
-//! | `succession.rs` | to whom leadership goes while this node runs on |
+//! | `succession.rs` | to whom leadership goes |
 //! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `membership.rs` | forming a cluster, and joining one |

@@ -14,7 +14,7 @@ use ferrymq_journal::{Disk, DiskWait, Options};
 use ferrymq_replication::{Damage, DiskReader, OpenError, Timing};
 use tokio::{
     sync::watch,
-    time::{Instant, interval, timeout},
+    time::{interval, timeout},
 };
 
 use super::{
@@ -458,12 +458,14 @@ impl Node {
         self.0.tell_all_leads();
         // Leaders give way at once where they can; where they cannot, they are asked again.
         let mut tries = interval(Duration::from_millis(200));
-        let until = Instant::now() + HAND_OVER;
-        while Instant::now() < until {
+        let given_away = async {
             tries.tick().await;
-            if !self.0.give_leadership_away().await {
-                return;
+            while self.0.give_leadership_away().await {
+                tries.tick().await;
             }
+        };
+        if timeout(HAND_OVER, given_away).await.is_err() {
+            tracing::warn!("not all that this broker leads was handed over in time");
         }
     }
 
@@ -514,26 +516,5 @@ impl Inner {
         while !self.all_outboxes().iter().all(|outbox| outbox.is_idle()) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-    }
-
-    /// Gives away what this node leads; gives whether there is something left.
-    async fn give_leadership_away(&self) -> bool {
-        let mut left = false;
-        let takes = |to: &u64| *to != self.id() && self.takes_leadership(*to);
-        for (_, replica) in self.all_replicas() {
-            let view = replica.group.view();
-            if let Some(to) = view.in_sync.iter().find(|to| takes(to)).filter(|_| view.leadership.leading) {
-                left = true;
-                replica.group.transfer_leadership(*to).await;
-            }
-        }
-        if let Some(open) = self.catalogue.get() {
-            let view = open.group.view();
-            if let Some(to) = view.in_sync.iter().find(|to| takes(to)).filter(|_| view.leadership.leading) {
-                left = true;
-                open.group.transfer_leadership(*to).await;
-            }
-        }
-        left
     }
 }

@@ -1,4 +1,4 @@
-//! To whom leadership goes while this node runs on: to the node that is to have it, and away from one that is to leave a shard, or
+//! To whom leadership goes: to the node that is to have it, and away from one that is to stop or to leave a shard, or
 //! that has no working links with a majority, or that reaches fewer nodes than another mirror.
 
 use std::{
@@ -185,6 +185,39 @@ impl Inner {
                 return group.transfer_leadership(to).await;
             }
         }
+    }
+
+    /// Gives away what this node leads, as it is to stop; gives whether there is something left.
+    pub(super) async fn give_leadership_away(&self) -> bool {
+        let (mut left, mut told) = (false, Told::new());
+        for (_, replica) in self.all_replicas() {
+            left |= self.give_away(&*replica.group, &mut told).await;
+        }
+        if let Some(open) = self.catalogue.get() {
+            left |= self.give_away(&*open.group, &mut told).await;
+        }
+        left
+    }
+
+    /// Hands a group to a mirror that is linked with this node, or else to one that has a majority without it; gives whether one
+    /// was asked to lead.
+    async fn give_away<M: Machine>(&self, group: &Group<M>, told: &mut Told) -> bool {
+        let view = group.view();
+        if !view.leadership.leading {
+            return false;
+        }
+        let linked = view.in_sync.iter().copied().find(|to| *to != self.id() && self.takes_leadership(*to));
+        if let Some(to) = linked {
+            group.transfer_leadership(to).await;
+            return true;
+        }
+        for to in self.cut_off(&view) {
+            if self.can_follow(group, to, false, told).await {
+                group.transfer_leadership(to).await;
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether a node is in sync, and linked with a majority. `if_untold` stands for the latter where the node does not say it.

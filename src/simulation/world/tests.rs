@@ -150,3 +150,29 @@ fn a_broker_that_reaches_two_which_do_not_reach_each_other_leads_for_as_long_as_
     };
     on_own_thread(1, None, story).unwrap();
 }
+
+async fn hand_over(world: &World, ordinal: u32) {
+    let (process, node) = world.up().swap_remove(ordinal as usize);
+    process.spawn(async move { node.hand_over().await }).await.unwrap();
+}
+
+#[test]
+fn a_broker_that_is_to_stop_hands_over_though_its_links_are_slow() {
+    let story = || async {
+        let mut world = balanced().await;
+        (0..3).for_each(|ordinal| delay_links_of(&world, ordinal));
+        pass_seconds(&mut world, 25).await;
+        let slow = (0..3_u32).max_by_key(|ordinal| shards_led(&world)[*ordinal as usize]).unwrap();
+        // Nobody can follow it yet, and it hands over no more by itself from now on.
+        hand_over(&world, slow).await;
+        let (one, other) = ((slow + 1) % 3, (slow + 2) % 3);
+        world.links.slow_down(one, other, Duration::ZERO, Duration::ZERO);
+        world.links.slow_down(other, one, Duration::ZERO, Duration::ZERO);
+        pass_seconds(&mut world, 3).await;
+        assert!(shards_led(&world)[slow as usize] > 0);
+
+        hand_over(&world, slow).await;
+        assert_eq!(shards_led(&world)[slow as usize], 0);
+    };
+    on_own_thread(1, None, story).unwrap();
+}
