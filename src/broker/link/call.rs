@@ -152,8 +152,11 @@ pub(crate) enum Reply {
     },
     /// You are not taken in: this cluster has a higher level than you support.
     TooOld,
-    /// With these, and I am one of them; none where I take no leadership.
-    Linked(Vec<u64>),
+    /// With these, and I am one of them; none where I take no leadership. In reserve, I take only what a leader cannot keep.
+    Linked {
+        nodes: Vec<u64>,
+        in_reserve: bool,
+    },
 }
 
 /// A consumer, as it is attached.

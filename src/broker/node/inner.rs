@@ -19,6 +19,7 @@ use tokio::{
 use super::{
     OpenSession, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads, late::AllPutOff,
     leaders::Leaders, left_behind::LeftBehind, passwords::Passwords, reach::Reach, search::Search,
+    willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -76,8 +77,7 @@ pub(crate) struct Inner {
     pub(super) updating_blocked: Mutex<()>,
     /// This node took more memory than publishers may fill, and has not got well below that since.
     pub(super) short_of_memory: AtomicBool,
-    /// This node takes leadership.
-    pub(super) accepts: AtomicBool,
+    pub(super) willingness: Willingness,
     pub(super) stopping: AtomicBool,
     pub(super) was_ready: AtomicBool,
     /// It was in no cluster when it was started.
@@ -157,7 +157,7 @@ impl Inner {
             blocked: watch::channel(None).0,
             updating_blocked: Mutex::default(),
             short_of_memory: AtomicBool::new(false),
-            accepts: AtomicBool::new(true),
+            willingness: Willingness::default(),
             stopping: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),
             came_without_cluster,

@@ -133,7 +133,7 @@ impl Inner {
     pub(super) fn leads(&self, epoch: u64) -> Notice {
         let may_begin_again = |shard| self.shard_record(shard).is_some_and(|it| it.mirrors == 1 && !it.begun);
         let shards = self.led().into_iter().filter(|(shard, _)| !may_begin_again(*shard)).collect();
-        let accepts = self.accepts.load(Ordering::Relaxed);
+        let accepts = self.willingness.accepts();
         Notice::Leads { shards, alarm: self.shortage(), accepts, epoch, time: task::time_of_day() }
     }
 

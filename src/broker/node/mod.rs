@@ -20,6 +20,7 @@
 //! | `reach.rs` | with which nodes this one is linked both ways |
 //! | `succession.rs` | to whom leadership goes |
 //! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
+//! | `willingness.rs` | whether this node takes leadership |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `membership.rs` | forming a cluster, and joining one |
 //! | `level.rs` | what may be written and said while brokers of two versions run |
@@ -88,6 +89,7 @@ mod succession;
 mod topics;
 mod upkeep;
 mod users;
+mod willingness;
 
 pub use cluster_view::{ClusterView, NodeView, RestorationView, SafeToStop, ShardView};
 pub use declared_users::{User, UserDeclared, UserPermission, UserRefusal, UserView};

@@ -236,7 +236,9 @@ impl Inner {
             }
             Call::WhatBecame { cluster_id, node, uuid } => self.what_became(&cluster_id, node, &uuid),
             Call::HasSession { run, session } => Reply::Session { open: self.has_session(run, session) },
-            Call::Linked => Reply::Linked(self.linked_to_lead()),
+            Call::Linked => {
+                Reply::Linked { nodes: self.linked_to_lead(), in_reserve: self.willingness.is_in_reserve() }
+            }
             Call::Report => Reply::Report { shards: self.own_report(), version: self.settings.version.clone() },
         })
     }

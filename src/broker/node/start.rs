@@ -454,7 +454,7 @@ impl Node {
 
     /// Gives all that this node leads to others, and leads nothing more. Returns when done, or after 20 seconds.
     pub async fn hand_over(&self) {
-        self.0.accepts.store(false, Ordering::Relaxed);
+        self.0.willingness.note_stop();
         self.0.tell_all_leads();
         // Leaders give way at once where they can; where they cannot, they are asked again.
         let mut tries = interval(Duration::from_millis(200));

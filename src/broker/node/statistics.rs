@@ -22,6 +22,8 @@ pub struct Statistics {
     pub damaged: bool,
     /// It leads the catalogue.
     pub leads_catalogue: bool,
+    /// It is given only the shards that their leaders cannot keep.
+    pub in_reserve: bool,
     /// Other nodes of its cluster.
     pub peers: u64,
     /// Those of them that it does not reach.
@@ -165,6 +167,7 @@ impl Inner {
             serves: self.phase().0 == super::Phase::Serving,
             damaged: self.damage.lock().unwrap_or_else(std::sync::PoisonError::into_inner).is_some(),
             leads_catalogue: self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading),
+            in_reserve: self.willingness.is_in_reserve(),
             peers: peers.len() as u64,
             peers_unreachable: peers.iter().filter(|(_, peer)| !peer.is_reachable()).count() as u64,
             sessions: self.sessions().len() as u64,

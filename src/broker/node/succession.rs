@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{PoisonError, atomic::Ordering},
+    sync::PoisonError,
     time::Duration,
 };
 
@@ -22,8 +22,20 @@ use crate::{
 /// How long a node may take to say with whom it is linked.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
-/// With whom the nodes are linked that were asked in one round; none where one has not said it.
-type Told = BTreeMap<NodeId, Option<Vec<NodeId>>>;
+/// What the nodes have said that were asked in one round; none where one has not answered.
+type Told = BTreeMap<NodeId, Option<Answer>>;
+
+/// What a node says of itself as a successor.
+#[derive(Clone)]
+struct Answer {
+    linked: Vec<NodeId>,
+    in_reserve: bool,
+}
+
+/// Whether a node has said that it takes only what a leader cannot keep.
+fn is_in_reserve(told: &Told, node: NodeId) -> bool {
+    matches!(told.get(&node), Some(Some(Answer { in_reserve: true, .. })))
+}
 
 /// Whether those that count are a majority of the voters, on each side.
 fn has_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
@@ -60,6 +72,9 @@ impl Inner {
     /// Hands leadership to the nodes that are to have it.
     pub(super) async fn move_leaders(&self, succession: &mut Succession) {
         succession.bridges_before = std::mem::take(&mut succession.bridges);
+        if is_majority(self.linked().len(), self.links.peers().len() + 1) {
+            self.willingness.note_quick();
+        }
         let mut told = Told::new();
         for (shard, record) in self.shard_records() {
             let Some(replica) = self.replica(shard) else { continue };
@@ -85,7 +100,7 @@ impl Inner {
     ) {
         let view = group.view();
         // One that is elected and can send no entries never gets as far as `leading`, and its heartbeats keep others from it.
-        if view.leadership.leader != Some(self.id()) || !self.accepts.load(Ordering::Relaxed) {
+        if view.leadership.leader != Some(self.id()) || !self.willingness.accepts() {
             return;
         }
         if !has_majority(&view, |node| self.is_within_reach(node) && self.can_be_led(node)) {
@@ -95,7 +110,8 @@ impl Inner {
         }
     }
 
-    /// Hands a group to any node, as no majority is within reach and can be led from here.
+    /// Hands a group to any node, as no majority is within reach and can be led from here. One in reserve comes last: it may
+    /// become slow as a leader, but this one is so already.
     async fn leave_isolated<M: Machine>(
         &self,
         group: &Group<M>,
@@ -104,18 +120,28 @@ impl Inner {
         told: &mut Told,
     ) {
         let cut_off = self.cut_off(view);
+        let mut successor = None;
         for &to in view.in_sync.iter().chain(&cut_off) {
             let if_untold = view.leadership.leading && is_preferred(record, to) && self.takes_leadership(to);
             if to == self.id() || !self.can_follow(group, to, if_untold, told).await {
                 continue;
             }
-            tracing::warn!(
-                shard = group.id(),
-                to,
-                "the links between this broker and most mirrors are slow or do not fully work: another one is to lead"
-            );
-            return group.transfer_leadership(to).await;
+            if !is_in_reserve(told, to) {
+                successor = Some(to);
+                break;
+            }
+            successor = successor.or(Some(to));
         }
+        let Some(to) = successor else { return };
+        if has_majority(view, |node| self.is_within_reach(node) && self.can_send_entries(node)) {
+            self.willingness.note_slow();
+        }
+        tracing::warn!(
+            shard = group.id(),
+            to,
+            "the links between this broker and most mirrors are slow or do not fully work: another one is to lead"
+        );
+        group.transfer_leadership(to).await;
     }
 
     /// Hands a group to the preferred node, or to one that is linked with a node that is out of reach from here. Either must be
@@ -141,10 +167,10 @@ impl Inner {
                 continue;
             }
             // One of an earlier version does not say with whom it is linked, and gets its own share all the same.
-            if !self.can_follow(group, to, is_handed_back, told).await {
+            if !self.can_follow(group, to, is_handed_back, told).await || is_in_reserve(told, to) {
                 continue;
             }
-            let linked = told.get(&to).and_then(Option::as_ref);
+            let linked = told.get(&to).and_then(Option::as_ref).map(|answer| &answer.linked);
             if linked.is_some_and(|linked| self.linked().iter().any(|node| !linked.contains(node))) {
                 continue;
             }
@@ -225,30 +251,30 @@ impl Inner {
     /// One that cannot be led from here needs a majority without this node, which may have more than it, and then does not vote
     /// for it. It refuses to take over in that case, but the heartbeats end, and the others elect one of them.
     async fn can_follow<M: Machine>(&self, group: &Group<M>, to: NodeId, if_untold: bool, told: &mut Told) -> bool {
-        let linked = match told.get(&to).cloned() {
-            Some(linked) => linked,
+        let answer = match told.get(&to).cloned() {
+            Some(answer) => answer,
             None => self.ask_linked(to).await,
         };
         // Only now: the answer may have taken its time.
         let view = group.view();
         let is_in_sync = view.in_sync.contains(&to);
-        let can = match &linked {
+        let can = match answer.as_ref().map(|answer| &answer.linked) {
             None => is_in_sync && if_untold,
             Some(linked) if is_in_sync => has_majority(&view, |node| linked.contains(&node)),
             Some(linked) => {
                 !self.can_be_led(to) && has_majority(&view, |node| node != self.id() && linked.contains(&node))
             }
         };
-        told.insert(to, linked);
+        told.insert(to, answer);
         can
     }
 
     /// Asks over the lane that a hand-over takes too: that of calls may be the one that has failed.
-    async fn ask_linked(&self, node: NodeId) -> Option<Vec<NodeId>> {
+    async fn ask_linked(&self, node: NodeId) -> Option<Answer> {
         let peer = self.links.peer(node)?;
         let reply = peer.call_urgently(encode(&Call::Linked), ANSWERS_WITHIN).await.ok()?;
         match decode(&reply) {
-            Ok(Reply::Linked(nodes)) => Some(nodes),
+            Ok(Reply::Linked { nodes, in_reserve }) => Some(Answer { linked: nodes, in_reserve }),
             _ => None,
         }
     }
@@ -256,7 +282,7 @@ impl Inner {
     /// This node, and those that it is linked with; none where it takes no leadership. That is said here too: what it tells of
     /// that by itself does not come to a node that it cannot connect to.
     pub(super) fn linked_to_lead(&self) -> Vec<NodeId> {
-        if !self.accepts.load(Ordering::Relaxed) {
+        if !self.willingness.accepts() {
             return Vec::new();
         }
         self.linked()

@@ -92,6 +92,11 @@ impl Totals {
             "1 while this broker leads the catalogue of the cluster: there is one such broker.",
             of.leads_catalogue,
         )?;
+        page.state(
+            "in_reserve",
+            "1 while this broker is not given its share to lead: it was slow repeatedly, or was told to hand over.",
+            of.in_reserve,
+        )?;
         page.gauge("peers", "Other brokers of the cluster.", None, of.peers)?;
         page.gauge("peers_unreachable", "Those of them that this broker does not reach.", None, of.peers_unreachable)
     }

@@ -176,3 +176,28 @@ fn a_broker_that_is_to_stop_hands_over_though_its_links_are_slow() {
     };
     on_own_thread(1, None, story).unwrap();
 }
+
+/// For so long, the links of the first broker are slow whenever it leads a shard.
+async fn pass_with_narrow_uplink(world: &mut World, seconds: u64) {
+    for _ in 0..seconds {
+        if shards_led(world)[0] > 0 {
+            delay_links_of(world, 0);
+        } else {
+            world.links.heal();
+        }
+        pass_seconds(world, 1).await;
+    }
+}
+
+#[test]
+fn leadership_stays_away_from_a_broker_whose_links_are_slow_whenever_it_leads() {
+    let story = || async {
+        let mut world = balanced().await;
+        pass_with_narrow_uplink(&mut world, 90).await;
+        let won = elections_won(&world);
+        pass_with_narrow_uplink(&mut world, 120).await;
+        assert_eq!((shards_led(&world)[0], elections_won(&world)), (0, won));
+        assert!(world.up()[0].1.statistics().in_reserve);
+    };
+    on_own_thread(1, None, story).unwrap();
+}
