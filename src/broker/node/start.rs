@@ -452,7 +452,8 @@ impl Node {
         self.0.archiver.as_ref().map(|archiver| archiver.figures())
     }
 
-    /// Gives all that this node leads to others, and leads nothing more. Returns when done, or after 20 seconds.
+    /// Gives all that this node leads to others, and takes nothing for two minutes; from then on only what a leader cannot keep.
+    /// Returns when done, or after 20 seconds.
     pub async fn hand_over(&self) {
         self.0.willingness.note_stop();
         self.0.tell_all_leads();

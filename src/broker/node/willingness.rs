@@ -7,6 +7,8 @@ use std::{
 
 use tokio::time::Instant;
 
+/// A node that was told to hand over has stopped by then, where it was to: its pod has a minute for that.
+const STOPS_WITHIN: Duration = Duration::from_secs(120);
 /// How long a node is in reserve that has handed over for slow links a second time. It is twice as long each further time.
 const FIRST_RESERVE: Duration = Duration::from_secs(15 * 60);
 /// Slow links count as the first where there were none for so long out of reserve. Longer than any hand-back waits.
@@ -18,8 +20,8 @@ pub(super) struct Willingness(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// It was told to hand over all that it leads.
-    is_to_stop: bool,
+    /// When it was last told to hand over all that it leads.
+    handed_over: Option<Instant>,
     /// It has handed over for slow links, and these have not been quick since.
     is_slow: bool,
     /// When that began last, and for how long it is in reserve from then on.
@@ -29,17 +31,18 @@ struct State {
 impl Willingness {
     /// Whether this node takes leadership at all.
     pub(super) fn accepts(&self) -> bool {
-        !self.state().is_to_stop
+        self.state().handed_over.is_none_or(|at| at.elapsed() >= STOPS_WITHIN)
     }
 
     /// Whether it takes only what a leader cannot keep, and nothing that would merely be led better here.
     pub(super) fn is_in_reserve(&self) -> bool {
-        self.state().reserve.is_some_and(|(since, lasts)| since.elapsed() < lasts)
+        let state = self.state();
+        state.handed_over.is_some() || state.reserve.is_some_and(|(since, lasts)| since.elapsed() < lasts)
     }
 
     /// It is told to hand over all that it leads.
     pub(super) fn note_stop(&self) {
-        self.state().is_to_stop = true;
+        self.state().handed_over = Some(Instant::now());
     }
 
     /// It hands something over only because its links are slow. Where that comes back with its shards, these may be the cause.

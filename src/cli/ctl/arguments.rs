@@ -55,7 +55,7 @@ pub enum Command {
     Users,
     /// Says whether the broker may stop without a shard losing its majority.
     SafeToStop,
-    /// Gives all that the broker leads to others; it leads nothing more until it is started again.
+    /// Gives all that the broker leads to others; until it is started again, it gets only what a leader cannot keep.
     HandOver,
     /// Empties a broker: all that it holds goes to the others, one shard after the other, while clients go on.
     ///

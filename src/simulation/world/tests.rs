@@ -66,7 +66,11 @@ async fn pass_seconds(world: &mut World, seconds: u64) {
 
 /// Three brokers, each of which leads its share.
 async fn balanced() -> World {
-    let (plan, story) = (Plan { brokers: 3, extra: None }, Story::new(Instant::now()));
+    balanced_among(3).await
+}
+
+async fn balanced_among(brokers: u32) -> World {
+    let (plan, story) = (Plan { brokers, extra: None }, Story::new(Instant::now()));
     let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
     pass_seconds(&mut world, 20).await;
     assert!(shards_led(&world).iter().all(|led| *led > 0));
@@ -198,6 +202,40 @@ fn leadership_stays_away_from_a_broker_whose_links_are_slow_whenever_it_leads() 
         pass_with_narrow_uplink(&mut world, 120).await;
         assert_eq!((shards_led(&world)[0], elections_won(&world)), (0, won));
         assert!(world.up()[0].1.statistics().in_reserve);
+    };
+    on_own_thread(1, None, story).unwrap();
+}
+
+#[test]
+fn a_broker_is_emptied_though_all_others_have_handed_over_and_run_on() {
+    let story = || async {
+        let mut world = balanced_among(4).await;
+        for ordinal in 0..3 {
+            hand_over(&world, ordinal).await;
+        }
+        let (process, node) = world.up().swap_remove(3);
+        process.spawn(async move { node.drain(3, true).await.unwrap() }).await.unwrap();
+        pass_seconds(&mut world, 60).await;
+        assert!(shards_led(&world)[3] > 0, "the others may be about to stop");
+        pass_seconds(&mut world, 100).await;
+        assert_eq!(shards_led(&world)[3], 0);
+        assert!(world.is_whole().await);
+    };
+    on_own_thread(1, None, story).unwrap();
+}
+
+#[test]
+fn a_leader_with_a_slow_network_hands_over_though_all_others_are_in_reserve() {
+    let story = || async {
+        let mut world = balanced().await;
+        hand_over(&world, 0).await;
+        hand_over(&world, 1).await;
+        pass_seconds(&mut world, 125).await;
+        assert!(shards_led(&world)[2] > 0);
+
+        delay_links_of(&world, 2);
+        pass_seconds(&mut world, 25).await;
+        assert_eq!(shards_led(&world)[2], 0);
     };
     on_own_thread(1, None, story).unwrap();
 }
