@@ -84,7 +84,7 @@ impl Totals {
         page.state("serving", "1 while the broker serves clients.", of.serves)?;
         page.state(
             "data_damaged",
-            "1 while the broker is filled anew by the others, because its data was damaged.",
+            "1 after damage to the broker's data, until the others have filled it anew and every shard has a leader.",
             of.damaged,
         )?;
         page.state(
