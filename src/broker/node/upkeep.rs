@@ -70,6 +70,7 @@ impl Inner {
         if let Some(next) = next {
             self.begin_next(&group, next).await?;
         }
+        self.look_for_new_voters(&group).await?;
         let open = OpenCatalogue {
             group,
             applied,
@@ -91,6 +92,25 @@ impl Inner {
             self.spawn(this.clone().ask_what_became());
             self.spawn(this.announce_start());
         }
+        Ok(())
+    }
+
+    /// Links to voters of the catalogue that only its log tells of, as this node was stopped before it had noted them. Nothing of
+    /// that log is applied until somebody leads, and that may take their votes.
+    ///
+    /// The end of the log may be taken back, and its numbers given to other nodes. But a node is made a voter only once it is
+    /// committed that it came in, and numbers only rise: all up to that of the last voter are for good.
+    async fn look_for_new_voters(&self, group: &Group<CatalogueMachine>) -> io::Result<()> {
+        let mut peers = self.known_peers();
+        let newest = peers.keys().copied().max().unwrap_or(0);
+        let last_voter = group.view().voters.last().copied().unwrap_or(0);
+        if last_voter <= newest {
+            return Ok(());
+        }
+        let known = group.with_all(CatalogueMachine::new().0).await?.catalogue;
+        // Also those between that do not vote yet: the next start looks only beyond the newest that is noted.
+        peers.extend(known.records.nodes.range(newest + 1..=last_voter).map(|(id, node)| (*id, node.ordinal)));
+        self.set_peers(peers).await;
         Ok(())
     }
 
@@ -220,6 +240,11 @@ impl Inner {
         if !nodes.contains_key(&self.id()) {
             return;
         }
+        self.set_peers(nodes).await;
+    }
+
+    /// Notes these nodes for the next start, and links to them.
+    async fn set_peers(&self, nodes: BTreeMap<NodeId, u32>) {
         if let Some(membership) = self.identity().membership {
             let peers = nodes.iter().map(|(id, ordinal)| (*id, *ordinal)).collect();
             if let Err(error) = self.set_membership(Membership { peers, ..membership }).await {
@@ -387,7 +412,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_replication::task::time_of_day;
+    use ferrymq_replication::{Committed, LogEntry, task::time_of_day};
 
     use super::*;
     use crate::{
@@ -395,6 +420,38 @@ mod tests {
         link::Notice,
         node::fixture::{catalogue_of, leader, node},
     };
+
+    /// As after a power loss: the other one has less of the log, so only this one can lead, and only by that one's vote.
+    #[tokio::test]
+    async fn a_node_links_to_a_voter_that_only_the_log_of_its_catalogue_tells_of() {
+        let node = node().await;
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: vec![(1, 0)] }).await.unwrap();
+        let record = |ordinal: u32| NodeRecord {
+            ordinal,
+            uuid: ordinal.to_string(),
+            zone: None,
+            version: String::new(),
+            run: 1,
+            replaced: false,
+        };
+        let entry = |command: Command| LogEntry { term: 1, time: 1, command: CatalogueMachine::encode(&command).ok() };
+        let form =
+            Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes: vec![record(0)], users: Vec::new() };
+        let mut entries = vec![LogEntry { term: 0, time: 0, command: None }, entry(form)];
+        entries.extend((1..=3).map(|ordinal| entry(Command::AddNode(record(ordinal)))));
+        let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+        let (store, timing) = (node.store.clone(), node.settings.timing);
+        let before = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+        before.refill(Committed { first: 0, term_before: 0, entries }).await.unwrap();
+        before.refilled(BTreeSet::from([1, 3])).await.unwrap();
+        before.stop().await;
+        before.close().await;
+
+        node.open_catalogue().await.unwrap();
+        node.sync_links().await;
+        assert!(node.links.peer(3).is_some());
+        assert_eq!(node.known_peers(), BTreeMap::from([(1, 0), (2, 1), (3, 2)]), "node 4 may be taken back");
+    }
 
     /// As after a start, at which the shard was opened by a catalogue that was behind.
     #[tokio::test]
