@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_core::{ByteString, ConsumerId, Delivery, Event, QueueName, Share};
+use ferrymq_core::{ByteString, ConsumerId, Delivery, Event, QueueName, Share, is_mostly_empty};
 
 use crate::{
     body::Body,
@@ -29,12 +29,6 @@ const CLOSE: [u8; 4] = [0, 20, 0, 40];
 const CANCEL: [u8; 4] = [0, 60, 0, 30];
 /// Messages that a connection may have begun without memory of the budget for their properties.
 const UNCOUNTED: usize = 16;
-
-/// Whether there is room for far more than there are. What a connection may have at a time, it can have on each of its two
-/// thousand channels in turn.
-fn is_mostly_empty(len: usize, capacity: usize) -> bool {
-    capacity > 8 * len.max(2)
-}
 
 /// A consumer of a channel.
 #[derive(Debug)]

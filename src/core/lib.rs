@@ -19,6 +19,7 @@
 //! | `identity.rs` | who a client is, and what it may do |
 //! | `places.rs` | [`Places`]: how many may be connected at a time |
 //! | `refusal.rs` | why a request was refused |
+//! | `room.rs` | when a table or a list lets go of its room |
 //!
 //! Invariant: nothing here knows of a protocol, a disk or a network.
 
@@ -32,6 +33,7 @@ mod message;
 mod name;
 mod places;
 mod refusal;
+mod room;
 
 pub use broker::{Broker, Gotten, Published, QueueState, Session, Subscription, Tag};
 pub use declaration::{BindingDeclaration, ExchangeDeclaration, ExchangeKind, QueueDeclaration, UnknownExchangeKind};
@@ -45,5 +47,6 @@ pub use message::{Message, Properties, PropertyFormat};
 pub use name::{ExchangeName, InvalidName, MAX_NAME_BYTES, QueueName, RoutingKey, VirtualHostName};
 pub use places::{Lost, MostPlaces, NoPlace, Place, Places};
 pub use refusal::{Kind, Refusal};
+pub use room::is_mostly_empty;
 
 pub use bytestring::ByteString;

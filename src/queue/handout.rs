@@ -214,6 +214,11 @@ impl Handout {
         queue.len().saturating_sub(self.holdings.len() as u64)
     }
 
+    /// Lets go of the room for what was held once.
+    pub fn shrink(&mut self) {
+        self.holdings.shrink();
+    }
+
     /// Somebody holds a message that was ready.
     fn hold(&mut self, holding: Holding, key: ConsumerKey) {
         self.returned.remove(&holding.message);

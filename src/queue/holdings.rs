@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use ferrymq_core::is_mostly_empty;
 use serde::{Deserialize, Serialize};
 
 /// A consumer or a get: its node, and its number there.
@@ -85,6 +86,16 @@ impl Holdings {
         was_there
     }
 
+    /// Lets go of the room of tables that are mostly empty.
+    pub(crate) fn shrink(&mut self) {
+        if is_mostly_empty(self.holders.len(), self.holders.capacity()) {
+            self.holders.shrink_to_fit();
+        }
+        if is_mostly_empty(self.own.len(), self.own.capacity()) {
+            self.own.shrink_to_fit();
+        }
+    }
+
     /// It is doubted that what consumers of a node hold came there. They may hold millions of messages: none is looked at.
     pub(crate) fn doubt(&mut self, node: u64) {
         for (_, own) in self.own.iter_mut().filter(|(key, _)| key.node == node) {
@@ -144,5 +155,26 @@ impl Holdings {
 
     fn holding(&self, message: u64) -> Option<Holding> {
         self.holders.get(&message).map(|holder| Holding { message, returns: holder.returns })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_room_is_kept_for_what_was_held_once() {
+        let mut holdings = Holdings::default();
+        for message in 1..=10_000 {
+            // Each get has a number of its own.
+            holdings.put(Holding { message, returns: 0 }, ConsumerKey { node: 1, consumer: message });
+        }
+        for message in 2..=10_000 {
+            assert!(holdings.remove(message).is_some());
+        }
+        assert!(holdings.holders.capacity() > 1000, "the next batch finds its room");
+        holdings.shrink();
+        assert!(holdings.holders.capacity() < 100 && holdings.own.capacity() < 100);
+        assert_eq!(holdings.first(ConsumerKey { node: 1, consumer: 1 }), Some(Holding { message: 1, returns: 0 }));
     }
 }

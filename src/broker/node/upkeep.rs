@@ -30,6 +30,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
 /// made anew.
 const SHORTEN: Duration = Duration::from_secs(1);
+/// The room for what was held once is let go of this often.
+const SHRINK: Duration = Duration::from_secs(1);
 
 /// The nodes that there are, and the shards.
 type Placement = (BTreeMap<NodeId, NodeRecord>, BTreeMap<u32, ShardRecord>);
@@ -85,6 +87,7 @@ impl Inner {
             self.spawn(this.clone().keep_up());
             self.spawn(this.clone().release_lost_nodes());
             self.spawn(this.clone().keep_logs_short());
+            self.spawn(this.clone().keep_tables_small());
             self.spawn(this.clone().replace_dispensable_shards());
             self.spawn(this.clone().let_go_of_users(users));
             let current = this.clone();
@@ -206,6 +209,19 @@ impl Inner {
                 self.move_leaders(&mut succession).await;
                 self.leave_shards().await;
                 self.heal().await;
+            }
+        }
+    }
+
+    /// Lets go of the room for what was held once, until the node stops. Not as it is settled: the tables of a busy consumer
+    /// would shrink and grow with every batch.
+    async fn keep_tables_small(self: Arc<Self>) {
+        let mut turns = interval(SHRINK);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !self.is_stopping() {
+            turns.tick().await;
+            for (_, replica) in self.all_replicas() {
+                replica.group.machine().shrink();
             }
         }
     }

@@ -239,6 +239,13 @@ impl ShardState {
         self.give_room(queue, |handout| handout.limit(key, prefetch));
     }
 
+    /// Lets go of the room for what was held once, where this replica leads.
+    pub(crate) fn shrink(&mut self) {
+        if let Some(lead) = self.lead.as_mut() {
+            lead.handouts.values_mut().for_each(Handout::shrink);
+        }
+    }
+
     fn give_room(&mut self, queue: u64, give: impl FnOnce(&mut Handout)) {
         let Some(lead) = self.lead.as_mut() else { return };
         let Some(id) = QueueId::new(queue) else { return };
