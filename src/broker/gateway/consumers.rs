@@ -386,6 +386,11 @@ impl Consumers {
         self.state().holds.release(queue, messages);
     }
 
+    /// Lets go of the room for what was held once.
+    pub(crate) fn shrink(&self) {
+        self.state().holds.shrink();
+    }
+
     /// Which of these messages, of a shard and a queue, a session can still settle like this.
     pub(crate) fn still_held(
         &self,

@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
 };
 
-use ferrymq_core::Settlement;
+use ferrymq_core::{Settlement, is_mostly_empty};
 use ferrymq_queue::{Holding, QueueId};
 
 use crate::link::{CLAIMED_TOGETHER, Claimed, HeldBy};
@@ -28,20 +28,27 @@ struct Taken {
     messages: Vec<(QueueId, u64)>,
     /// When there are so many, those are forgotten that it holds no more.
     enough: usize,
+    /// About how many were settled since that was done last.
+    settled: usize,
 }
 
 impl Taken {
     fn add(&mut self, message: (QueueId, u64), is_held: impl Fn(QueueId, u64) -> bool) {
         if self.messages.len() >= self.enough {
-            // One that was given back and came again is there more than once.
-            self.messages.sort_unstable();
-            self.messages.dedup();
-            self.messages.retain(|(queue, message)| is_held(*queue, *message));
-            // As many have come until the next time: each is looked at a few times at most.
-            self.enough = 2 * self.messages.len() + FEW;
-            self.messages.shrink_to(self.enough);
+            self.keep_only(is_held);
         }
         self.messages.push(message);
+    }
+
+    fn keep_only(&mut self, is_held: impl Fn(QueueId, u64) -> bool) {
+        // One that was given back and came again is there more than once.
+        self.messages.sort_unstable();
+        self.messages.dedup();
+        self.messages.retain(|(queue, message)| is_held(*queue, *message));
+        // As many have come until the next time: each is looked at a few times at most.
+        self.enough = 2 * self.messages.len() + FEW;
+        self.messages.shrink_to(self.enough);
+        self.settled = 0;
     }
 }
 
@@ -154,12 +161,33 @@ impl Holds {
     /// These messages are settled. One that came again meanwhile is held anew, and stays so.
     pub(super) fn release(&mut self, queue: QueueId, messages: &[u64]) {
         let Some(held) = self.queues.get_mut(&queue) else { return };
+        // What is settled together is of one session.
+        let mut session = NOBODY;
         for message in messages {
-            if held.messages.get(message).is_some_and(|hold| hold.settling.is_some()) {
+            if let Some(hold) = held.messages.get(message).filter(|hold| hold.settling.is_some()) {
+                session = hold.session;
                 held.messages.remove(message);
             }
         }
+        if let Some(taken) = self.sessions.get_mut(&session) {
+            taken.settled += messages.len();
+        }
         self.forget_empty(queue);
+    }
+
+    /// Lets go of the room of tables and lists that are mostly empty: a session may never be handed another message.
+    pub(super) fn shrink(&mut self) {
+        let Self { queues, sessions } = self;
+        for held in queues.values_mut() {
+            if is_mostly_empty(held.messages.len(), held.messages.capacity()) {
+                held.messages.shrink_to_fit();
+            }
+        }
+        for (session, taken) in sessions {
+            if is_mostly_empty(taken.messages.len().saturating_sub(taken.settled), taken.messages.capacity()) {
+                taken.keep_only(|queue, message| queues.get(&queue).is_some_and(|held| held.has(*session, message)));
+            }
+        }
     }
 
     /// Which of these messages, of a shard and a queue, a session can still settle like this.
@@ -330,5 +358,20 @@ mod tests {
             holds.release(QUEUE, &[message]);
         }
         assert!(holds.sessions[&1].messages.len() < 100);
+    }
+
+    #[test]
+    fn no_room_is_kept_for_what_a_session_has_settled() {
+        let mut holds = Holds::default();
+        holds.hold((1, QUEUE), (1..=10_000).map(holding), 1, 1);
+        for message in 2..=10_000 {
+            holds.settling(QUEUE, &[message], Settlement::Accept);
+            holds.release(QUEUE, &[message]);
+        }
+        assert!(holds.queues[&QUEUE].messages.capacity() > 1000, "the next batch finds its room");
+        holds.shrink();
+        assert!(holds.queues[&QUEUE].messages.capacity() < 100);
+        assert!(holds.sessions[&1].messages.capacity() < 200);
+        assert_eq!(holds.end_session(1), [(1, QUEUE, vec![1])]);
     }
 }

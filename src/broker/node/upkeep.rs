@@ -223,6 +223,7 @@ impl Inner {
             for (_, replica) in self.all_replicas() {
                 replica.group.machine().shrink();
             }
+            self.consumers().shrink();
         }
     }
 
