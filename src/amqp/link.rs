@@ -34,6 +34,7 @@ use crate::{
     patience::{Patience, unfinished},
     pauses::Resumed,
     unread::{LITTLE, Unread},
+    unsettled::Settling,
     wire::Wire,
 };
 
@@ -144,7 +145,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     ends_at: Option<Pin<Box<Sleep>>>,
     /// When it is looked next whether the client has gone, where it is not read from.
     watch: Option<Pin<Box<Sleep>>>,
-    settling: (Settlement, Vec<DeliveryId>),
+    settling: Settling,
     events: Option<EventReceiver>,
     taken_events: Vec<Event>,
     heartbeat: Option<Pin<Box<Sleep>>>,
@@ -189,7 +190,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             ended: None,
             ends_at: None,
             watch: None,
-            settling: (Settlement::Accept, Vec::new()),
+            settling: Settling { how: Settlement::Accept, ids: Vec::new() },
             events: Some(events),
             taken_events: Vec::new(),
             heartbeat,
@@ -211,19 +212,17 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Settles soon, together with what else is settled meanwhile.
     pub(crate) fn settle_later(&mut self, settlement: Settlement, add: impl FnOnce(&mut Vec<DeliveryId>)) {
-        if self.settling.0 != settlement {
+        if self.settling.how != settlement {
             self.settle_now();
-            self.settling.0 = settlement;
+            self.settling.how = settlement;
         }
-        add(&mut self.settling.1);
+        add(&mut self.settling.ids);
     }
 
     /// Settles what was put off. Needed before any request that could see the difference.
     pub(crate) fn settle_now(&mut self) {
-        if !self.settling.1.is_empty() {
-            self.session.settle(&self.settling.1, self.settling.0);
-            self.settling.1.clear();
-        }
+        let session = self.session;
+        self.settling.tell(|ids, how| session.settle(ids, how));
     }
 
     /// Carries out a request of a channel, and then does what is to be done with its answer: now, or when it comes.

@@ -2,7 +2,29 @@
 
 use std::collections::VecDeque;
 
-use ferrymq_core::{ConsumerId, DeliveryId};
+use ferrymq_core::{ConsumerId, DeliveryId, Settlement};
+
+/// Settlements that a connection keeps room for: enough for all of a prefetch of a thousand, batch after batch. No more, as
+/// what it may hold at a time, each of thousands can hold in turn.
+const ROOM: usize = 1024;
+
+/// What is settled on a connection, and not told to its session yet.
+#[derive(Debug)]
+pub(crate) struct Settling {
+    pub(crate) how: Settlement,
+    pub(crate) ids: Vec<DeliveryId>,
+}
+
+impl Settling {
+    /// Tells all of it, where there is anything.
+    pub(crate) fn tell(&mut self, settle: impl FnOnce(&[DeliveryId], Settlement)) {
+        if !self.ids.is_empty() {
+            settle(&self.ids, self.how);
+            self.ids.clear();
+            self.ids.shrink_to(ROOM);
+        }
+    }
+}
 
 #[derive(Debug)]
 struct Entry {
@@ -134,5 +156,14 @@ mod tests {
         }
         assert_eq!(unsettled.len(), 1);
         assert!(unsettled.entries.len() < 200);
+    }
+
+    #[test]
+    fn no_room_is_kept_for_many_that_were_settled_together() {
+        let mut settling = Settling { how: Settlement::Requeue, ids: (1..=10_000).map(id).collect() };
+        let mut told = None;
+        settling.tell(|ids, how| told = Some((ids.len(), how)));
+        assert_eq!(told, Some((10_000, Settlement::Requeue)));
+        assert!(settling.ids.is_empty() && (1000..=ROOM).contains(&settling.ids.capacity()));
     }
 }
