@@ -90,9 +90,12 @@ impl Runs {
             self.bytes -= bytes;
             went(place.entry, live);
         }
-        while let Some(number) = self.next(0).filter(|number| *number <= upto) {
+        // To look from the front for each would go through all that have gone of its run, each time.
+        let mut from = 0;
+        while let Some(number) = self.next(from).filter(|number| *number <= upto) {
             let Some(entry) = self.remove(number) else { break };
             went(entry, 1);
+            from = number + 1;
         }
         self.runs.leave_out_front();
     }
@@ -187,5 +190,15 @@ mod tests {
         assert_eq!((log.first(), log.len(), log.bytes()), (4, 3, 30));
         log.trim(2, |_, _| panic!("it has gone already"));
         assert_eq!(log.push(Place { entry: 10, ordinal: 0 }, 400, 10), 7);
+    }
+
+    /// Where each is looked for from the front, this takes half a trillion steps.
+    #[test]
+    fn a_long_run_is_trimmed_in_one_pass() {
+        let mut log = log(&[(1, 100, 1_000_000)]);
+        assert_eq!(log.remove(5), Some(1));
+        let mut went = 0;
+        log.trim(999_999, |_, count| went += count);
+        assert_eq!((went, log.first(), log.len(), log.bytes()), (999_998, 1_000_000, 1, 10));
     }
 }
