@@ -44,7 +44,9 @@ use crate::{
     ),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')").message(sentence::NAME),
     // Here and not on the spec, as it asks the status. With `ForeignCluster` the volumes hold a cluster, which is to go on.
-    validation = Rule::new("!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))").message(sentence::RESTORE_TAKEN_OUT)
+    validation = Rule::new("!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))").message(sentence::RESTORE_TAKEN_OUT),
+    // So does this. It may be put back while shards are left: until then no change of the pods is rolled out without it.
+    validation = Rule::new("!has(self.spec.restoreFrom) || (has(oldSelf.spec.restoreFrom) && self.spec.restoreFrom == oldSelf.spec.restoreFrom) || (!has(oldSelf.spec.restoreFrom) && has(oldSelf.status) && has(oldSelf.status.restored) && has(oldSelf.status.restored.shardsLeft))").message(sentence::RESTORE_CHANGED)
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -53,7 +55,6 @@ use crate::{
     validation = Rule::new("!has(self.tls) || self.tls.mode == 'Disabled' || !has(self.listeners) || self.listeners.exists(l, has(l.tls) && l.tls)").message(sentence::TLS_WITHOUT_LISTENER),
     validation = Rule::new("!has(self.tls) || !has(self.tls.clusterNames) || self.tls.clusterNames || !(self.tls.mode in ['Generated', 'CertManager']) || has(self.tls.names) || (has(self.listeners) && self.listeners.exists(l, has(l.tls) && l.tls && has(l.expose) && (has(l.expose.host) || has(l.expose.brokerHost))))").message(sentence::TLS_NO_NAMES),
     validation = Rule::new("(!has(self.mirrors) && !has(oldSelf.mirrors)) || (has(self.mirrors) ? self.mirrors : (self.replicas < 3 ? self.replicas : 3)) == (has(oldSelf.mirrors) ? oldSelf.mirrors : (oldSelf.replicas < 3 ? oldSelf.replicas : 3))").message(sentence::MIRRORS_CHANGED),
-    validation = Rule::new("!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)").message(sentence::RESTORE_CHANGED),
 )]
 pub struct MessageQueueSpec {
     /// How many brokers there are; each has a volume of its own. Three survive the loss of one.
@@ -133,7 +134,7 @@ pub struct MessageQueueSpec {
     pub backup: Option<BackupSettings>,
 
     /// What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,
-    /// and can be taken out only once the cluster is formed.
+    /// and can be taken out only once the cluster is formed. It can be put back as long as shards are left to restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSettings>,
 

@@ -207,6 +207,7 @@ pub struct BackupSummary {
 
 /// What a cluster was made of.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct RestoredSummary {
     /// The folder of the other cluster in its archive.
     pub folder: String,
@@ -215,6 +216,9 @@ pub struct RestoredSummary {
     /// What was left out because it was missing or damaged, or is past its retention, a sentence each: the first twenty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
+    /// Shards that were not there yet when a broker last said so. Left out once all are there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards_left: Option<i32>,
 }
 
 /// The shards of a cluster.

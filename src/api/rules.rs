@@ -224,6 +224,33 @@ fn what_is_to_be_restored_stays_in_the_spec_until_there_is_a_cluster() {
 }
 
 #[test]
+fn what_is_restored_from_may_be_put_back_while_shards_are_left() {
+    let crd = serde_json::to_value(MessageQueue::crd()).unwrap();
+    let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap();
+    let said = |status: &Value, claim_before: Option<&str>| -> Vec<String> {
+        let resource = |claim: Option<&str>| {
+            let spec = json!({"storage": {"size": "1Gi"}});
+            let mut resource = json!({"metadata": {"name": "orders"}, "spec": spec, "status": status});
+            if let Some(claim) = claim {
+                resource["spec"]["restoreFrom"] = json!({"destination": {"volumeClaim": {"name": claim}}});
+            }
+            fill_in(schema, &mut resource);
+            resource
+        };
+        match Validator::new().validate(schema, &resource(Some("a")), Some(&resource(claim_before))) {
+            Ok(()) => Vec::new(),
+            Err(errors) => errors.into_vec().into_iter().map(|error| error.message).collect(),
+        }
+    };
+    let restoring = json!({"restored": {"folder": "shop/old/uid", "what": "the latest", "shardsLeft": 4}});
+    assert_eq!(said(&restoring, None), Vec::<String>::new());
+    assert_eq!(said(&restoring, Some("b")), [sentence::RESTORE_CHANGED]);
+    for status in [json!({}), json!({"restored": {"folder": "shop/old/uid", "what": "the latest"}})] {
+        assert_eq!(said(&status, None), [sentence::RESTORE_CHANGED], "{status}");
+    }
+}
+
+#[test]
 fn what_changes_nothing_may_be_written_otherwise() {
     let three = "{replicas: 3, storage: {size: 1Gi}}";
     assert_eq!(queue_change(three, "{replicas: 3, mirrors: 3, storage: {size: 1024Mi}}"), Vec::<String>::new());

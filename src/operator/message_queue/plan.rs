@@ -109,7 +109,9 @@ pub(crate) fn next(
     let clock = SystemTime::now();
     let loses_certificate =
         formed && before.as_ref().is_some_and(|it| certificates::would_be_lost(cluster, observed, &it.template, clock));
-    let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, now };
+    let restored = resource.status.as_ref().and_then(|status| status.restored.as_ref());
+    let was_restoring = restored.is_some_and(|restored| restored.shards_left.is_some());
+    let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, was_restoring, now };
     let Pods { image, kept, update } = pods(cluster, observed, before.clone(), asked);
     let gate = update.as_ref().map_or(Gate::Open, |update| update.gate);
     let restart = match restart::decide(cluster, observed, gate) {
@@ -174,12 +176,14 @@ struct Asked<'a> {
     overdue: bool,
     /// Brokers have a certificate for clients, and the one that the spec asks for in its place cannot be used.
     loses_certificate: bool,
+    /// The status says that shards are left to restore. Admission lets `restoreFrom` be put back just as long, which ends the wait.
+    was_restoring: bool,
     now: Timestamp,
 }
 
 /// What pods are to be made of, and the restarts that are to come.
 fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: Asked<'_>) -> Pods {
-    let Asked { brought, approved, overdue, loses_certificate, now } = asked;
+    let Asked { brought, approved, overdue, loses_certificate, was_restoring, now } = asked;
     let asked = cluster.pods.image.as_deref();
     let Some(before) = before else {
         return Pods { image: asked.unwrap_or(brought).to_owned(), kept: None, update: None };
@@ -220,7 +224,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         return Pods { image, kept: Some(before), update };
     }
     let target = Target { mark: &mark, image: &image, by_operator: before.mark == mark };
-    let gate = match restores(cluster, observed, &before) {
+    let gate = match restores(cluster, observed, &before, was_restoring) {
         Some(true) => Gate::Restore,
         _ if loses_certificate => Gate::Certificate,
         // What cannot start is not kept until a window opens.
@@ -249,17 +253,18 @@ fn does_not_run(observed: &Observed, overdue: bool) -> bool {
     trouble::is_of_template(observed) || (overdue && trouble::none_gets_on(observed))
 }
 
-/// Whether brokers have yet to restore something that the spec does not speak of any more, as far as they say; nothing where
-/// that is over, or the spec speaks of it.
-fn restores(cluster: &Cluster, observed: &Observed, before: &Recipe) -> Option<bool> {
+/// Whether brokers have yet to restore something that the spec does not speak of any more, as they say, or said last;
+/// nothing where one serves, or the spec speaks of it.
+fn restores(cluster: &Cluster, observed: &Observed, before: &Recipe, was_restoring: bool) -> Option<bool> {
     let configuration = before.configuration.as_ref().filter(|_| cluster.restore.is_none())?;
     serde_json::from_str::<Configuration>(configuration).ok()?.restore_from?;
-    let mut answers = observed.brokers.values().flatten();
+    let answers = observed.brokers.values().flatten();
     // None serves before all is there.
     if answers.clone().any(|node| node.phase == Phase::Serving) {
         return None;
     }
-    Some(answers.any(|node| node.restoration.as_ref().is_some_and(|restoration| restoration.left > 0)))
+    let left = answers.filter_map(|node| node.restoration.as_ref()).map(|restoration| restoration.left).min();
+    Some(left.map_or(was_restoring, |left| left > 0))
 }
 
 /// Whether brokers were away for longer than a restart takes.

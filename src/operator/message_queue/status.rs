@@ -126,13 +126,14 @@ fn changed(
     MessageQueueStatus { observed_generation: generation, conditions, ..before }
 }
 
-/// What the cluster was made of, as a broker says.
+/// What the cluster was made of, as the broker says that knows of the most progress.
 fn restored(observed: &Observed) -> Option<RestoredSummary> {
     const MOST: usize = 20;
     let views = observed.brokers.values().filter_map(|answer| answer.as_ref().ok()?.restoration.as_ref());
-    let view = views.into_iter().next()?;
+    let view = views.min_by_key(|view| view.left)?;
     let missing = view.missing.iter().take(MOST).cloned().collect();
-    Some(RestoredSummary { folder: view.folder.clone(), what: view.what.clone(), missing })
+    let shards_left = (view.left > 0).then(|| count(view.left as usize));
+    Some(RestoredSummary { folder: view.folder.clone(), what: view.what.clone(), missing, shards_left })
 }
 
 fn update_plan(cluster: &Cluster, update: &Update) -> UpdatePlan {

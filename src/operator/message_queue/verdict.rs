@@ -347,7 +347,7 @@ fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&Format
             Gate::Restore => {
                 let message = format!(
                     "{to_be}, when all is restored that the cluster begins with: brokers were told of it when they started, \
-                     and spec.restoreFrom is taken out already"
+                     and spec.restoreFrom is taken out already; put it back as it was where the restore needs this change"
                 );
                 verdict(kind, false, Reason::RestartWaits, message)
             }

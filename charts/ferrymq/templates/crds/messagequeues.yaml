@@ -1185,7 +1185,7 @@ spec:
                       type: object
                   type: object
                 restoreFrom:
-                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand can be taken out only once the cluster is formed."
+                  description: "What the cluster begins with, where that is what another one had. It can only be said when the `MessageQueue` is made,\nand can be taken out only once the cluster is formed. It can be put back as long as shards are left to restore."
                   nullable: true
                   properties:
                     allowPartial:
@@ -1532,8 +1532,6 @@ spec:
                   rule: "!has(self.tls) || !has(self.tls.clusterNames) || self.tls.clusterNames || !(self.tls.mode in ['Generated', 'CertManager']) || has(self.tls.names) || (has(self.listeners) && self.listeners.exists(l, has(l.tls) && l.tls && has(l.expose) && (has(l.expose.host) || has(l.expose.brokerHost))))"
                 - message: "mirrors cannot be changed once the MessageQueue is made, because queues that took it as their default would not follow; set mirrors on the Topic instead"
                   rule: "(!has(self.mirrors) && !has(oldSelf.mirrors)) || (has(self.mirrors) ? self.mirrors : (self.replicas < 3 ? self.replicas : 3)) == (has(oldSelf.mirrors) ? oldSelf.mirrors : (oldSelf.replicas < 3 ? oldSelf.replicas : 3))"
-                - message: "restoreFrom can only be said when the MessageQueue is made: nothing is restored into a cluster that is there; make a second MessageQueue instead"
-                  rule: "!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)"
             status:
               default:
                 observedGeneration: -1
@@ -1828,6 +1826,11 @@ spec:
                       items:
                         type: string
                       type: array
+                    shardsLeft:
+                      description: Shards that were not there yet when a broker last said so. Left out once all are there.
+                      format: int32
+                      nullable: true
+                      type: integer
                     what:
                       description: What of it.
                       type: string
@@ -1879,6 +1882,8 @@ spec:
               rule: "self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')"
             - message: "restoreFrom cannot be taken out before the cluster is formed, as that would begin empty; leave it in until the MessageQueue is Ready, or delete the MessageQueue and make it again to begin with something else, or with nothing"
               rule: "!has(oldSelf.spec.restoreFrom) || has(self.spec.restoreFrom) || (has(oldSelf.status) && ((has(oldSelf.status.formation) && oldSelf.status.formation.complete) || (has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ForeignCluster'))))"
+            - message: "restoreFrom can only be said when the MessageQueue is made: nothing is restored into a cluster that is there; make a second MessageQueue instead"
+              rule: "!has(self.spec.restoreFrom) || (has(oldSelf.spec.restoreFrom) && self.spec.restoreFrom == oldSelf.spec.restoreFrom) || (!has(oldSelf.spec.restoreFrom) && has(oldSelf.status) && has(oldSelf.status.restored) && has(oldSelf.status.restored.shardsLeft))"
       served: true
       storage: true
       subresources:

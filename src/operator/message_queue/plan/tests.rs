@@ -13,6 +13,7 @@ use crate::{
     objects::{Kind, Object},
 };
 
+mod restores;
 mod trials;
 mod unplaced;
 
@@ -231,7 +232,7 @@ fn brokers_know_what_they_restore_from_until_all_of_it_is_there() {
         Some(RestorationView { folder, what, shards: 13, left, problems, missing })
     };
     observed.brokers.insert(0, Ok(NodeStatus { restoration: restoring(4), ..node(0, Phase::Joining, Some("c")) }));
-    // Taken out too early; admission lets nobody put it back.
+    // Taken out too early.
     let plan = next_of(THREE, &observed, "ferrymq:1");
     assert!(plan.kept.is_some() && plan.update.is_some_and(|update| update.gate == Gate::Restore));
     observed.brokers.insert(0, Err("connection refused".to_owned()));
