@@ -6,8 +6,9 @@ mod upkeep;
 mod view;
 
 use std::{
+    collections::BTreeSet,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -126,6 +127,8 @@ pub struct Group<M: Machine> {
     clock: Mutex<Clock>,
     /// How long a new voter is waited for that is away.
     away: Duration,
+    /// The voters that this leader is about to write into its log, for as long as that change is under way.
+    coming: Mutex<Weak<BTreeSet<NodeId>>>,
 }
 
 impl<M: Machine> Group<M> {
@@ -209,6 +212,7 @@ impl<M: Machine> Group<M> {
             purged_to,
             clock: Mutex::default(),
             away: timing.away,
+            coming: Mutex::default(),
         });
         if has_less {
             group.elect_once_filled();

@@ -128,8 +128,8 @@ pub struct ShardView {
 }
 
 impl ShardView {
-    /// It is a shard of queues, and this node votes in it, or is to hold it.
-    fn is_held_by(&self, node: u64) -> bool {
+    /// It is a shard of queues, and this node votes in it, is about to, or is to hold it.
+    pub(super) fn is_held_by(&self, node: u64) -> bool {
         self.id != CATALOGUE_GROUP && (self.placed_on.contains(&node) || self.voters.contains(&node))
     }
 

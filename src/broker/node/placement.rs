@@ -75,7 +75,7 @@ impl Inner {
                 format!("nobody leads shard {} now, so it is not known whether broker {ordinal} holds it", shard.id);
             return Err(PlacementRefusal::Unavailable(reason));
         }
-        let held = shards.filter(|shard| shard.voters.contains(&node)).count();
+        let held = shards.filter(|shard| shard.is_held_by(node)).count();
         if held > 0 {
             let reason =
                 format!("broker {ordinal} still holds {held} shards; empty it first, and wait until it holds none");

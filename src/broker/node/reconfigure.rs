@@ -139,7 +139,9 @@ impl Inner {
             return self.give_way(&*replica.group, preferred).await;
         }
         let is_wanted = || self.shard_record(shard).is_some_and(|now| now.placed_on == placed_on);
-        let reconfigured = self.while_wanted(is_wanted, replica.group.reconfigure(&wanted, &none));
+        // Filling takes long, and a learner holds nothing: its node may have been removed, unknown to this copy of the catalogue.
+        let still_wanted = async { self.catch_up().await.is_ok() && is_wanted() };
+        let reconfigured = self.while_wanted(is_wanted, replica.group.reconfigure_if(&wanted, &none, still_wanted));
         match timeout(TURN_TO_FILL, reconfigured).await {
             Ok(Some(Ok(()))) => tracing::info!(shard, ?wanted, "the shard's members are these"),
             Ok(Some(Err(error))) => tracing::debug!(shard, %error, "the shard's members are not as wanted yet"),
@@ -231,10 +233,43 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_replication::Leadership;
+    use std::{
+        pin::pin,
+        sync::{Arc, Mutex},
+    };
+
+    use bytes::Bytes;
+    use ferrymq_replication::{Group, Lane, Leadership, Transport, TransportError};
+    use futures::future::BoxFuture;
 
     use super::*;
-    use crate::node::fixture::leader;
+    use crate::{
+        node::fixture::{self, lead_catalogue, leader},
+        shard::ShardState,
+    };
+
+    /// The way to the only other replica.
+    struct To(Arc<Group<ShardState>>);
+
+    impl Transport for To {
+        fn call(
+            &self,
+            node: NodeId,
+            _: Lane,
+            _: u32,
+            request: Bytes,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+            Box::pin(
+                async move { self.0.handle(request).await.map_err(|reason| TransportError::Failed { node, reason }) },
+            )
+        }
+    }
+
+    async fn group_at(node: &Inner, id: NodeId, shard: u32, transport: Arc<dyn Transport>) -> Arc<Group<ShardState>> {
+        let machine = Arc::new(Mutex::new(ShardState::new(shard, node.backstage(), Some(node.store.pages()))));
+        Group::open(shard, id, node.store.clone(), transport, machine, node.settings.timing).await.unwrap()
+    }
 
     fn view(in_sync: &[NodeId]) -> GroupView {
         GroupView {
@@ -268,6 +303,45 @@ mod tests {
         let replica = node.replica(queue.shard).unwrap();
         node.reconfigure_shard(queue.shard, &replica).await;
         assert!(replica.group.repeat_members().await.is_ok());
+    }
+
+    /// The other node may have been emptied and removed since this one heard of the catalogue last.
+    #[tokio::test]
+    async fn a_leader_tells_whom_it_is_about_to_give_a_vote_and_gives_none_by_an_old_catalogue() {
+        let ((node, queue, _), other) = (leader().await, fixture::node().await);
+        let (shard, record) = node.shard_records().into_iter().find(|(shard, _)| *shard != queue.shard).unwrap();
+        let place_on = |placed_on: BTreeSet<NodeId>| {
+            let record = ShardRecord { placed_on, ..record.clone() };
+            node.catalogue.get().unwrap().group.machine().catalogue.records.shards.insert(shard, record);
+        };
+        let learner = group_at(&other, 2, shard, other.backstage()).await;
+        let group = group_at(&node, 1, shard, Arc::new(To(learner))).await;
+        let alone = BTreeSet::from([1]);
+        group.initialize(alone.clone()).await.unwrap();
+        assert!(group.leadership().wait_for(|now| now.leading).await.is_ok());
+        let replica = Replica::new(group.clone(), node.backstage(), node.backstage());
+        node.replicas.write().unwrap().insert(shard, replica.clone());
+
+        // Nobody leads the catalogue, so this node does not catch up.
+        place_on(BTreeSet::from([1, 2]));
+        let is_told = || node.own_report().iter().any(|side| side.voters.contains(&2));
+        let told = async {
+            while !is_told() {
+                tokio::task::yield_now().await;
+            }
+        };
+        let mut reconfigured = pin!(node.reconfigure_shard(shard, &replica));
+        let has_ended = tokio::select! {
+            () = &mut reconfigured => true,
+            () = told => false,
+        };
+        assert!(!has_ended && group.view().voters == alone);
+
+        place_on(alone.clone());
+        lead_catalogue(&node).await;
+        reconfigured.await;
+        assert_eq!(group.view().voters, alone);
+        assert!(!is_told(), "no removal waits for a learner");
     }
 
     #[test]

@@ -1,16 +1,20 @@
 //! The members of a group: the first ones, and how they are changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::ready,
+    sync::Arc,
+};
 
-use openraft::{ChangeMembers, EmptyNode, type_config::async_runtime::watch::WatchReceiver};
+use openraft::{ChangeMembers, EmptyNode, RaftMetrics, type_config::async_runtime::watch::WatchReceiver};
 
 use super::{
     Group,
     view::{GroupView, HEARD_WITHIN, IN_SYNC_WITHIN, was_heard},
 };
 use crate::{
-    machine::Machine,
-    types::{GroupId, NodeId},
+    machine::{Machine, lock},
+    types::{GroupId, NodeId, Types},
 };
 
 /// Why the members of a group were not changed.
@@ -44,7 +48,23 @@ impl<M: Machine> Group<M> {
         voters: &BTreeSet<NodeId>,
         learners: &BTreeSet<NodeId>,
     ) -> Result<(), ReconfigureError> {
-        let GroupView { voters: vote, learners: learn, sides, .. } = self.view();
+        self.reconfigure_if(voters, learners, ready(true)).await
+    }
+
+    /// As [`Group::reconfigure`], but the voters change only if `still_wanted` says so, which is awaited when the new ones are
+    /// filled. [`Group::cautious_view`] has them from before that: so whoever stops wanting a node, and does not find it there
+    /// afterwards, knows that `still_wanted` is yet to be asked.
+    ///
+    /// # Errors
+    ///
+    /// As [`Group::reconfigure`]; or the voters are not wanted, and those that are new stay learners.
+    pub async fn reconfigure_if(
+        &self,
+        voters: &BTreeSet<NodeId>,
+        learners: &BTreeSet<NodeId>,
+        still_wanted: impl Future<Output = bool>,
+    ) -> Result<(), ReconfigureError> {
+        let GroupView { leadership, voters: vote, learners: learn, sides, .. } = self.view();
         let (before, after): (BTreeSet<NodeId>, BTreeSet<NodeId>) = (&vote | &learn, voters | learners);
         let new: BTreeMap<NodeId, EmptyNode> =
             (&after - &before).into_iter().map(|node| (node, EmptyNode {})).collect();
@@ -53,6 +73,16 @@ impl<M: Machine> Group<M> {
         }
         self.wait_until_filled(voters, &sides).await?;
         if !sides.iter().eq([voters]) {
+            let coming = Arc::new(voters.clone());
+            *lock(&self.coming) = Arc::downgrade(&coming);
+            if !still_wanted.await {
+                return Err(self.reconfigure_error("it is not certain that these voters are still wanted"));
+            }
+            // That may have taken long. Another leader may have told meanwhile who votes, and knew nothing of these.
+            let now = self.raft.metrics().borrow_watched().clone();
+            if now.current_term != leadership.term || !self.hears_majority_of(&now, voters) {
+                return Err(self.reconfigure_error("the term has changed, or too few of these voters answer"));
+            }
             #[cfg(feature = "simulation")]
             crate::simulation::ChangeOfVoters { leader: self.node, group: self.id }.note();
             self.change_members(ChangeMembers::ReplaceAllVoters(voters.clone())).await?;
@@ -98,9 +128,7 @@ impl<M: Machine> Group<M> {
                     matched + IN_SYNC_WITHIN >= now.last_log_index.unwrap_or(0) && matched > 0
                 };
                 let is_there = |node: &NodeId| *node == self.node || was_heard(&now, *node, HEARD_WITHIN);
-                // Once they are in the log, nothing is committed without a majority of them, not even that they go again.
-                let has_majority = voters.iter().filter(|node| is_there(node)).count() > voters.len() / 2;
-                if has_majority && new.iter().all(is_filled) {
+                if self.hears_majority_of(&now, voters) && new.iter().all(is_filled) {
                     return Ok(());
                 }
                 let in_sync = |side: &BTreeSet<NodeId>| {
@@ -120,6 +148,12 @@ impl<M: Machine> Group<M> {
                 changed.map_err(|error| self.reconfigure_error(error))?;
             }
         }
+    }
+
+    /// Once voters are in the log, nothing is committed without a majority of them, not even that they go again.
+    fn hears_majority_of(&self, now: &RaftMetrics<Types>, voters: &BTreeSet<NodeId>) -> bool {
+        let there = voters.iter().filter(|node| **node == self.node || was_heard(now, **node, HEARD_WITHIN));
+        there.count() > voters.len() / 2
     }
 
     fn reconfigure_error(&self, error: impl std::fmt::Display) -> ReconfigureError {

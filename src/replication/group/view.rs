@@ -9,7 +9,7 @@ use openraft::{
 
 use super::Group;
 use crate::{
-    machine::Machine,
+    machine::{Machine, lock},
     types::{NodeId, Types},
 };
 
@@ -98,12 +98,15 @@ impl<M: Machine> Group<M> {
     }
 
     /// As [`Group::view`], for whoever takes nodes away by it: voters count until it is committed that they vote no more. Until
-    /// then that entry may be on no disk, and after a start their votes are needed again.
+    /// then that entry may be on no disk, and after a start their votes are needed again. Those that are about to
+    /// be the voters count already, as one more side: see [`Group::reconfigure_if`].
     #[must_use]
     pub fn cautious_view(&self) -> GroupView {
+        // Before the log is looked at: they go from here to there.
+        let coming = lock(&self.coming).upgrade();
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut sides = metrics.committed_membership_config.membership().get_joint_config().clone();
-        for side in metrics.membership_config.membership().get_joint_config() {
+        for side in metrics.membership_config.membership().get_joint_config().iter().chain(coming.as_deref()) {
             if !sides.contains(side) {
                 sides.push(side.clone());
             }

@@ -172,6 +172,24 @@ async fn a_change_of_members_that_was_given_up_halfway_is_finished_by_whoever_as
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_voter_counts_while_it_is_asked_whether_it_is_wanted_and_gets_no_vote_where_it_is_not() {
+    in_time(async {
+        let (one, both, none) = (BTreeSet::from([1]), BTreeSet::from([1, 2]), BTreeSet::new());
+        let cluster = Cluster::begun_by(one.clone()).await;
+        cluster.say("a").await;
+        let (first, mut seen) = (cluster.group(1), Vec::new());
+        let still_wanted = async {
+            seen = first.cautious_view().sides;
+            false
+        };
+        assert!(first.reconfigure_if(&both, &none, still_wanted).await.is_err());
+        assert_eq!(seen, [one.clone(), both]);
+        assert!(first.cautious_view().has_members(&one, &BTreeSet::from([2])));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_gets_all_and_never_votes_and_one_that_nobody_wants_goes() {
     in_time(async {
         let cluster = Cluster::begun_by(BTreeSet::from([1])).await;
