@@ -55,6 +55,12 @@ impl Outgoing {
         self.put(frame::head(Kind::Raft, number, &group.to_le_bytes(), request.len()), request)
     }
 
+    /// Puts a call on its way, with its deadline in front of it, as [`Outgoing::send`] does.
+    pub(super) fn send_call(&self, deadline: u64, number: u64, request: Bytes) -> bool {
+        let heads = [frame::head(Kind::Pong, deadline, &[], 0), frame::head(Kind::Call, number, &[], request.len())];
+        self.put(Bytes::from(heads.concat()), request)
+    }
+
     fn put(&self, head: Bytes, content: Bytes) -> bool {
         // What came behind a frame that was lost would be taken for all there is: of what is held, say.
         if self.is_overfull() {

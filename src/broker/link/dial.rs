@@ -67,6 +67,12 @@ struct Open {
     level: u32,
 }
 
+impl Open {
+    fn call(&self, number: u64, request: Bytes, limit: Duration) -> bool {
+        self.out.send_call(self.pings.deadline(limit), number, request)
+    }
+}
+
 type Slot = Arc<Mutex<Option<Open>>>;
 
 /// The links to one other node.
@@ -147,12 +153,12 @@ impl Peer {
             Lane::Control => CONTROL,
             Lane::Bulk => BULK,
         };
-        self.ask(lane, limit, |out, number| out.send_to(group, number, request)).await
+        self.ask(lane, limit, |open, number| open.out.send_to(group, number, request)).await
     }
 
-    /// Asks, and waits for the answer.
+    /// Asks, and waits for the answer. After `limit` the other node does not begin with it, nor go on.
     pub(crate) async fn call(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
-        self.ask(WORK, limit, |out, number| out.send(Kind::Call, number, request)).await
+        self.ask(WORK, limit, |open, number| open.call(number, request, limit)).await
     }
 
     /// As [`Peer::call`], but the time for which the link holds up the call or its answer does not count towards `limit`: a second
@@ -163,7 +169,7 @@ impl Peer {
         limit: Duration,
         longest: Duration,
     ) -> Result<Bytes, TransportError> {
-        let (answer, pings) = self.begin(WORK, |out, number| out.send(Kind::Call, number, request))?;
+        let (answer, pings) = self.begin(WORK, |open, number| open.call(number, request, longest))?;
         tokio::select! {
             biased;
             answer = self.wait(answer, longest) => answer,
@@ -173,7 +179,7 @@ impl Peer {
 
     /// As [`Peer::call`], over the lane of heartbeats. Only for what is small, and needs no order with what is told.
     pub(crate) async fn call_urgently(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
-        self.ask(CONTROL, limit, |out, number| out.send(Kind::Call, number, request)).await
+        self.ask(CONTROL, limit, |open, number| open.call(number, request, limit)).await
     }
 
     /// Tells; it may be lost where the connection is. What is told arrives in order.
@@ -193,7 +199,7 @@ impl Peer {
         &self,
         lane: usize,
         limit: Duration,
-        send: impl FnOnce(&Outgoing, u64) -> bool,
+        send: impl FnOnce(&Open, u64) -> bool,
     ) -> Result<Bytes, TransportError> {
         let (answer, _) = self.begin(lane, send)?;
         self.wait(answer, limit).await
@@ -203,13 +209,13 @@ impl Peer {
     fn begin(
         &self,
         lane: usize,
-        send: impl FnOnce(&Outgoing, u64) -> bool,
+        send: impl FnOnce(&Open, u64) -> bool,
     ) -> Result<(Answer, Arc<Pings>), TransportError> {
         let unreachable = || TransportError::Unreachable { node: self.node, reason: "it is not connected".into() };
         let slot = self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner);
         let open = slot.as_ref().ok_or_else(unreachable)?;
         let (number, answer) = open.asked.ask();
-        if !send(&open.out, number) {
+        if !send(open, number) {
             return Err(unreachable());
         }
         Ok((answer, open.pings.clone()))
@@ -390,7 +396,10 @@ async fn read_answers(
                     Kind::Refusal => {
                         asked.answer(frame.number, Err(String::from_utf8_lossy(&frame.content).into_owned()));
                     }
-                    Kind::Pong => pings.answered(),
+                    Kind::Pong => {
+                        pings.answered();
+                        pings.learn_time(frame.number);
+                    }
                     _ => {}
                 },
                 Ok(None) => break,

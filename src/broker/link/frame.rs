@@ -32,7 +32,8 @@ pub(super) enum Kind {
     Tell = 5,
     /// Asks for a pong. Towards the node that has dialled it is only a sign of life.
     Ping = 6,
-    /// Answers a ping.
+    /// Answers a ping; its number is the time of the connection (`deadline.rs`), 0 from an earlier build. From the node that has
+    /// dialled, its number is the deadline of the call behind it: earlier builds pass over that, and not over a new kind.
     Pong = 7,
 }
 

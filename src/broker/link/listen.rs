@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     io,
+    pin::pin,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -19,6 +20,7 @@ use tokio::{
 use super::{
     Listener, Receive, Stream,
     connection::{Outgoing, write},
+    deadline::OwnTime,
     dial::WORK,
     frame::{self, Frame, Hello, Kind},
 };
@@ -122,6 +124,7 @@ pub(crate) async fn listen<R: Receive>(mut listener: impl Listener, receiver: Ar
 async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> io::Result<()> {
     let Stream { mut input, mut output } = socket;
     let hello = timeout(HELLO_TIMEOUT, frame::read_hello(&mut input)).await??;
+    let time = OwnTime::begin();
     let answer = receiver.greet(&hello);
     frame::write_hello(&mut output, &answer).await?;
     let own = answer.map_err(io::Error::other)?;
@@ -140,7 +143,7 @@ async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> 
         tokio::select! {
             biased;
             written = write(output, waiting) => written,
-            read = read(input, out, Arc::new(hello), receiver) => read,
+            read = read(input, out, Arc::new(hello), time, receiver) => read,
         }
     };
     tokio::select! {
@@ -154,26 +157,36 @@ async fn read<R: Receive>(
     mut input: impl AsyncReadExt + Unpin,
     out: Outgoing,
     hello: Arc<Hello>,
+    time: OwnTime,
     receiver: &Arc<R>,
 ) -> io::Result<()> {
     let mut buffer = BytesMut::new();
     let limit = Arc::new(Semaphore::new(MAX_REQUESTS));
     let mut requests = JoinSet::new();
     let mut since = Instant::now();
+    let mut next_deadline = None;
     loop {
         while let Some(frame) = frame::take(&mut buffer)? {
             match frame.kind {
                 Kind::Ping => {
-                    out.send(Kind::Pong, 0, frame.content);
+                    out.send(Kind::Pong, time.now(), frame.content);
                     since = Instant::now();
                 }
+                Kind::Pong => next_deadline = Some(frame.number),
                 Kind::Tell => receiver.tell(&hello, frame.content),
                 Kind::Raft | Kind::Call => {
                     let permit = limit.clone().acquire_owned().await.map_err(io::Error::other)?;
                     let (receiver, out, hello) = (receiver.clone(), out.clone(), hello.clone());
                     let is_call = frame.kind == Kind::Call;
+                    let deadline = next_deadline.take();
                     let mut answering = Box::pin(task::bound(async move {
-                        answer(frame, &hello, &*receiver, &out).await;
+                        let number = frame.number;
+                        let answer = pin!(answer(frame, &hello, &*receiver));
+                        match time.until(deadline, answer).await {
+                            Some(Ok(content)) => out.send(Kind::Answer, number, content),
+                            Some(Err(reason)) => out.send(Kind::Refusal, number, reason.into()),
+                            None => out.send(Kind::Refusal, number, Bytes::from_static(b"its deadline has passed")),
+                        };
                         drop(permit);
                     }));
                     // A call goes as far as it does without waiting before the next frame is looked at: who gives up a get,
@@ -202,18 +215,14 @@ async fn read<R: Receive>(
     }
 }
 
-async fn answer<R: Receive>(mut frame: Frame, hello: &Hello, receiver: &R, out: &Outgoing) {
-    let answer = match frame.kind {
+async fn answer<R: Receive>(mut frame: Frame, hello: &Hello, receiver: &R) -> Result<Bytes, String> {
+    match frame.kind {
         Kind::Raft => match frame.content.try_get_u32_le() {
             Ok(group) => receiver.raft(group, frame.content).await,
             Err(error) => Err(error.to_string()),
         },
         _ => receiver.call(hello, frame.content).await,
-    };
-    match answer {
-        Ok(content) => out.send(Kind::Answer, frame.number, content),
-        Err(reason) => out.send(Kind::Refusal, frame.number, reason.into()),
-    };
+    }
 }
 
 #[cfg(test)]
@@ -300,10 +309,10 @@ mod tests {
         let (out, waiting) = Outgoing::new();
         let large = Bytes::from(vec![0; 1 << 20]);
         while out.send(Kind::Answer, 1, large.clone()) {}
-        read(&ping[..], out.clone(), Arc::default(), &seen).await.unwrap();
+        read(&ping[..], out.clone(), Arc::default(), OwnTime::begin(), &seen).await.unwrap();
         let mut written = Box::pin(tokio::task::coop::unconstrained(write(tokio::io::sink(), waiting)));
         assert!(futures::poll!(&mut written).is_pending());
-        assert!(read(&ping[..], out, Arc::default(), &seen).await.is_err());
+        assert!(read(&ping[..], out, Arc::default(), OwnTime::begin(), &seen).await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
@@ -338,7 +347,7 @@ mod tests {
         let seen = Arc::new(Seen::default());
         let frames = [frame::head(Kind::Call, 1, &[], 0), frame::head(Kind::Tell, 0, &[], 0)].concat();
         let (out, _waiting) = Outgoing::new();
-        read(&frames[..], out, Arc::default(), &seen).await.unwrap();
+        read(&frames[..], out, Arc::default(), OwnTime::begin(), &seen).await.unwrap();
         assert_eq!(*seen.0.lock().unwrap(), ["asked", "told"]);
     }
 }

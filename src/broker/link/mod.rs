@@ -10,11 +10,13 @@
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
 //! | `dial.rs` | connections to one other node, kept up |
 //! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
+//! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
 
 mod call;
 mod connection;
+mod deadline;
 mod dial;
 mod frame;
 mod listen;

@@ -10,6 +10,8 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
+use super::deadline::TheirTime;
+
 /// How often a ping goes out.
 pub(super) const PING: Duration = Duration::from_millis(500);
 /// So many pings on end make a connection slow. They are counted and not timed: a node that was held up has missed only a few.
@@ -31,6 +33,7 @@ struct State {
     is_silent: bool,
     /// Those of the last ones that were answered.
     round_trips: VecDeque<Duration>,
+    their_time: TheirTime,
 }
 
 impl Pings {
@@ -51,6 +54,16 @@ impl Pings {
             state.round_trips.pop_front();
         }
         state.round_trips.push_back(last_sent.elapsed() + PING * later);
+    }
+
+    /// An answer has told the time of the connection.
+    pub(super) fn learn_time(&self, time: u64) {
+        self.state().their_time.learn(time);
+    }
+
+    /// The deadline of a call that is waited for so long from now, in the time of the connection.
+    pub(super) fn deadline(&self, limit: Duration) -> u64 {
+        self.state().their_time.deadline(limit)
     }
 
     /// A connection on which nothing comes back is kept while its large frames are taken. Nothing is waited for on it.

@@ -1,0 +1,202 @@
+//! Until when a call is waited for, by the clock of the node that is to carry it out.
+//!
+//! A call can wait on a busy link for minutes, in buffers from which nothing is taken back. So each connection has a time: how
+//! long ago the node that was dialled took it, by that node's steady clock. Its pongs tell that time, and each call names its
+//! deadline in it. No two clocks are compared.
+
+use std::{pin::pin, time::Duration};
+
+use futures::future::{Either, select};
+use tokio::time::{Instant, sleep};
+
+/// The steady clocks of two machines differ in speed by less than one part in so many.
+const DRIFT: u32 = 1000;
+
+/// The time of a connection, at the node that was dialled.
+#[derive(Clone, Copy)]
+pub(super) struct OwnTime(Instant);
+
+impl OwnTime {
+    /// It begins now. That must be before the hello is answered: from then on the dialler counts.
+    pub(super) fn begin() -> Self {
+        Self(Instant::now())
+    }
+
+    /// In milliseconds.
+    pub(super) fn now(self) -> u64 {
+        milliseconds(self.0.elapsed())
+    }
+
+    /// Answers a call until its deadline, and does not begin after that. A call of an earlier build has none, nor has
+    /// one over a connection of its own.
+    pub(super) async fn until<T>(self, deadline: Option<u64>, answer: impl Future<Output = T> + Unpin) -> Option<T> {
+        let Some(deadline) = deadline else { return Some(answer.await) };
+        let left = Duration::from_millis(deadline).checked_sub(self.0.elapsed())?;
+        let over = pin!(sleep(left));
+        // Not `select!`, which may yield before it begins with the call: what is told behind that would be heard first.
+        match select(over, answer).await {
+            Either::Left(_) => None,
+            Either::Right((answer, _)) => Some(answer),
+        }
+    }
+}
+
+/// The time of a connection, as its dialler knows it: never later than it is, so that no deadline is.
+pub(super) struct TheirTime {
+    was: Duration,
+    at: Instant,
+}
+
+impl Default for TheirTime {
+    /// The other node has answered the hello.
+    fn default() -> Self {
+        Self { was: Duration::ZERO, at: Instant::now() }
+    }
+}
+
+impl TheirTime {
+    /// A pong has told it, in milliseconds. One that was long on its way tells nothing new.
+    pub(super) fn learn(&mut self, time: u64) {
+        *self = Self { was: self.at_least().max(Duration::from_millis(time)), at: Instant::now() };
+    }
+
+    /// The deadline of a call that is waited for so long from now.
+    pub(super) fn deadline(&self, limit: Duration) -> u64 {
+        milliseconds(self.at_least().saturating_add(limit))
+    }
+
+    fn at_least(&self) -> Duration {
+        let since = self.at.elapsed();
+        self.was.saturating_add(since - since / DRIFT)
+    }
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io,
+        sync::{Arc, Mutex},
+    };
+
+    use bytes::Bytes;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _, duplex},
+        sync::mpsc,
+        time::advance,
+    };
+
+    use super::*;
+    use crate::link::{Hello, Listener, Lookup, Network, Peer, Receive, Stream, listen, without_lookup};
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    /// Node 2. A call takes it as many seconds as that has bytes; it notes those that it has carried out.
+    #[derive(Default)]
+    struct Done(Mutex<Vec<usize>>);
+
+    impl Receive for Done {
+        fn greet(&self, _: &Hello) -> Result<Hello, String> {
+            Ok(Hello { node: 2, ..Hello::default() })
+        }
+
+        async fn raft(&self, _: u32, _: Bytes) -> Result<Bytes, String> {
+            Ok(Bytes::new())
+        }
+
+        async fn call(&self, _: &Hello, request: Bytes) -> Result<Bytes, String> {
+            for _ in 0..request.len() {
+                sleep(SECOND).await;
+            }
+            self.0.lock().unwrap().push(request.len());
+            Ok(Bytes::new())
+        }
+
+        fn tell(&self, _: &Hello, _: Bytes) {}
+
+        fn reachable(&self, _: u64, _: bool) {}
+
+        fn connected(&self, _: u64, _: bool) {}
+    }
+
+    /// Takes all that a dialler writes at once, as a proxy does, and carries 100 KiB of it in a second.
+    struct Narrow(mpsc::UnboundedSender<Stream>);
+
+    impl Network for Narrow {
+        fn look_up<'a>(&'a self, _address: &'a str) -> Lookup<'a> {
+            let (output, mut written) = duplex(4 << 20);
+            let (mut carried, far_input) = duplex(4096);
+            let (far_output, input) = duplex(4096);
+            tokio::spawn(async move {
+                let mut piece = [0_u8; 1024];
+                while let Ok(length @ 1..) = written.read(&mut piece).await {
+                    sleep(SECOND / 100).await;
+                    if carried.write_all(&piece[..length]).await.is_err() {
+                        break;
+                    }
+                }
+            });
+            assert!(self.0.send(Stream { input: Box::new(far_input), output: Box::new(far_output) }).is_ok());
+            let near = Stream { input: Box::new(input), output: Box::new(output) };
+            without_lookup(std::future::ready(Ok(near)))
+        }
+    }
+
+    struct FarEnds(mpsc::UnboundedReceiver<Stream>);
+
+    impl Listener for FarEnds {
+        async fn accept(&mut self) -> io::Result<(Stream, String)> {
+            let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
+            Ok((stream, String::new()))
+        }
+    }
+
+    /// A narrow link that has been open for a minute, and the node at its other end.
+    async fn linked() -> (Peer, Arc<Done>) {
+        let (made, far_ends) = mpsc::unbounded_channel();
+        let network: Arc<dyn Network> = Arc::new(Narrow(made));
+        let done = Arc::new(Done::default());
+        tokio::spawn(listen(FarEnds(far_ends), done.clone()));
+        let peer = Peer::dial(&network, 2, String::new(), Hello::default(), &done);
+        sleep(SECOND * 60).await;
+        assert!(peer.is_reachable());
+        (peer, done)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_was_given_up_behind_other_frames_is_not_carried_out() {
+        let (peer, done) = linked().await;
+        // Some 20 s.
+        peer.tell(Bytes::from(vec![0_u8; 2 << 20]));
+        assert!(peer.call(Bytes::new(), LIMIT).await.is_err());
+        assert!(peer.call_patiently(Bytes::new(), LIMIT, LIMIT).await.is_err());
+        // As a get, which is waited for.
+        assert!(peer.call_patiently(Bytes::from_static(b"1"), LIMIT, SECOND * 60).await.is_ok());
+        assert_eq!(*done.0.lock().unwrap(), [1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_goes_on_for_as_long_as_it_is_waited_for_and_no_longer() {
+        let (peer, done) = linked().await;
+        assert!(peer.call(Bytes::from_static(b"1234"), LIMIT).await.is_ok());
+        assert!(peer.call(Bytes::from_static(b"123456"), LIMIT).await.is_err());
+        sleep(LIMIT).await;
+        assert_eq!(*done.0.lock().unwrap(), [4]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_allows_for_a_slower_clock_and_is_no_earlier_for_a_late_pong() {
+        let mut theirs = TheirTime::default();
+        advance(SECOND * 1000).await;
+        assert_eq!(theirs.deadline(LIMIT), 1_004_000);
+        theirs.learn(1_000_000);
+        assert_eq!(theirs.deadline(LIMIT), 1_005_000);
+        advance(SECOND * 10).await;
+        theirs.learn(1_000_500);
+        assert_eq!(theirs.deadline(LIMIT), 1_014_990);
+    }
+}
