@@ -130,7 +130,7 @@ impl<M: Machine> Group<M> {
         self.log.index().appended_bytes()
     }
 
-    /// Bytes of entries on the disk that are not archived yet. Goes through all of them.
+    /// Bytes of entries on the disk that are not archived yet. Goes through those that the log has not purged.
     pub async fn held_bytes(&self) -> io::Result<u64> {
         let log = self.log.clone();
         blocking(move || Ok(log.held_bytes())).await

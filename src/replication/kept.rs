@@ -11,6 +11,15 @@ pub(crate) struct KeptEntries {
     rows: Table<Kept>,
     /// By segment: that there is nothing in the old ones is known without going through the rows.
     segments: BTreeMap<u64, Lying>,
+    /// What [`Self::length_from`] has counted, as it has changed since.
+    counted: Option<Counted>,
+}
+
+/// The lengths of all entries from an index on.
+#[derive(Clone, Copy)]
+struct Counted {
+    from: u64,
+    length: u64,
 }
 
 /// What lies in one segment.
@@ -25,12 +34,12 @@ struct Lying {
 impl KeptEntries {
     /// None yet. Pages of where they lie go there.
     pub(crate) fn new(pages: Arc<dyn PageStore>) -> Self {
-        Self { rows: Table::new(Some(pages)), segments: BTreeMap::new() }
+        Self { rows: Table::new(Some(pages)), ..Self::default() }
     }
 
     /// None, whose pages go where those of these go.
     pub(crate) fn emptied(&self) -> Self {
-        Self { rows: self.rows.emptied(), segments: BTreeMap::new() }
+        Self { rows: self.rows.emptied(), ..Self::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -64,8 +73,11 @@ impl KeptEntries {
         lying.entries += 1;
         lying.bytes += position.record_bytes();
         (lying.first, lying.last) = (lying.first.min(index), lying.last.max(index));
+        if let Some(counted) = self.counted.as_mut().filter(|counted| counted.from <= index) {
+            counted.length += u64::from(position.length);
+        }
         let before = self.rows.insert(Kept { index, term, position })?.position;
-        went(&mut self.segments, before);
+        went(&mut self.segments, &mut self.counted, index, before);
         Some(before)
     }
 
@@ -74,18 +86,18 @@ impl KeptEntries {
         let at = self.rows.find_key(index);
         self.rows.look(at, |kept| kept.index == index).filter(|is_kept| *is_kept)?;
         let before = self.rows.remove(at)?.position;
-        went(&mut self.segments, before);
+        went(&mut self.segments, &mut self.counted, index, before);
         Some(before)
     }
 
     /// Keeps only those that are needed; tells where each of the others was. One by one: after a start these are all that lie in
     /// the journal and are of no use, which may be hundreds of millions.
     pub(crate) fn retain(&mut self, needs: impl Fn(u64) -> bool, mut dead: impl FnMut(Position)) {
-        let Self { rows, segments } = self;
+        let Self { rows, segments, counted } = self;
         rows.retain(|kept| {
             let needed = needs(kept.index);
             if !needed {
-                went(segments, kept.position);
+                went(segments, counted, kept.index, kept.position);
                 dead(kept.position);
             }
             needed
@@ -102,10 +114,28 @@ impl KeptEntries {
     pub(crate) fn bytes_from(&self, index: u64) -> u64 {
         self.segments.values().filter(|lying| lying.last >= index).map(|lying| lying.bytes).sum()
     }
+
+    /// The lengths of those from this index on. Goes through them the first time; from then on, where the index does not go back,
+    /// only through those that it has passed.
+    pub(crate) fn length_from(&mut self, from: u64) -> u64 {
+        let length_of = |(_, position): (u64, Position)| u64::from(position.length);
+        let length: u64 = match self.counted.filter(|counted| counted.from <= from) {
+            Some(counted) => {
+                let passed = self.iter_from(counted.from).take_while(|(index, _)| *index < from);
+                counted.length.saturating_sub(passed.map(length_of).sum())
+            }
+            None => self.iter_from(from).map(length_of).sum(),
+        };
+        self.counted = Some(Counted { from, length });
+        length
+    }
 }
 
 /// An entry lies there no more.
-fn went(segments: &mut BTreeMap<u64, Lying>, position: Position) {
+fn went(segments: &mut BTreeMap<u64, Lying>, counted: &mut Option<Counted>, index: u64, position: Position) {
+    if let Some(counted) = counted.as_mut().filter(|counted| counted.from <= index) {
+        counted.length = counted.length.saturating_sub(u64::from(position.length));
+    }
     let Some(lying) = segments.get_mut(&position.segment) else { return };
     lying.entries = lying.entries.saturating_sub(1);
     lying.bytes = lying.bytes.saturating_sub(position.record_bytes());
@@ -215,6 +245,29 @@ mod tests {
         assert_eq!((kept.before(7), kept.before(8)), (None, Some((0, 99_999))));
         assert_eq!(kept.bytes_from(0), 100_000 * 136);
         assert_eq!(shelf.read.load(Ordering::Relaxed), before);
+    }
+
+    /// It is asked every few seconds, with the log locked, for as long as the archive is out of reach.
+    #[test]
+    fn what_waits_for_the_archive_is_counted_without_going_through_it_again() {
+        let at = |index: u64, length| Position { segment: 7, offset: index * 144, length };
+        let shelf = Arc::new(Shelf::default());
+        let mut kept = KeptEntries::new(shelf.clone());
+        assert_eq!(kept.length_from(10), 0);
+        for index in 0..100_000 {
+            kept.insert(index, 1, at(index, 100));
+        }
+        let before = shelf.read.load(Ordering::Relaxed);
+        assert_eq!((kept.length_from(10), kept.length_from(20)), (9_999_000, 9_998_000));
+        assert!(shelf.read.load(Ordering::Relaxed) - before < 10);
+        // Written again, given free, and not wanted by another state; before that index, and from it on.
+        for first in [0, 20] {
+            kept.insert(first, 1, at(first, 40));
+            kept.remove(first + 1);
+            kept.retain(|index| index != first + 2, |_| ());
+        }
+        assert_eq!(kept.length_from(20), 9_998_000 - 260);
+        assert_eq!(kept.length_from(0), 10_000_000 - 520);
     }
 
     #[test]

@@ -182,9 +182,9 @@ impl GroupLog {
 
     /// Bytes of entries that are kept whole.
     pub(crate) fn held_bytes(&self) -> u64 {
-        let index = self.index();
+        let mut index = self.index();
         let from = self.held_from();
-        let kept = index.kept_from(from).map(|(_, position)| u64::from(position.length)).sum::<u64>();
+        let kept = index.kept_length_from(from);
         let (first, next) = index.range();
         let logged = (from.max(first)..next).filter_map(|entry| index.slot(entry));
         kept + logged.map(|slot| u64::from(slot.position.length)).sum::<u64>()

@@ -327,6 +327,11 @@ impl LogIndex {
         self.kept.iter_from(index)
     }
 
+    /// The lengths of those together.
+    pub(crate) fn kept_length_from(&mut self, index: u64) -> u64 {
+        self.kept.length_from(index)
+    }
+
     /// No entry behind this one is kept beside the log.
     pub(crate) fn kept_to(&self) -> u64 {
         self.kept.last()

@@ -123,7 +123,7 @@ impl Inner {
             looks.tick().await;
             let groups = self.held();
             let appended = groups.iter().map(Held::appended_bytes).sum();
-            // Counting goes through all that waits: it is done where that may be too much.
+            // Counting goes through the logs: it is done where that may be too much.
             let is_fine = |it: &Counted| it.at.elapsed() < SOMETIMES && archiver.may_hold(it.most(appended));
             if counted.as_ref().is_some_and(is_fine) {
                 continue;
