@@ -127,6 +127,12 @@ impl Queue {
         self.runs.surplus(now, before, bytes)
     }
 
+    /// The same, of the messages of about so many entries at most; and of how many entries these are.
+    #[must_use]
+    pub fn some_surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>, most: usize) -> Option<(u64, usize)> {
+        self.runs.some_surplus(now, before, bytes, most)
+    }
+
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, u32)> {
         self.runs.entries()
     }

@@ -23,6 +23,9 @@ use crate::{
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 /// How long an answer may take beyond that, where the link does not hold it up.
 const DISTANCE: Duration = Duration::from_secs(5);
+/// Entries whose messages are trimmed from a log at a time: every mirror has the shard locked meanwhile, and lists them in memory.
+/// It is for each log, because one entry can put messages into all logs of a shard: they would outgrow a bound that they share.
+const TRIMMED_AT_A_TIME: usize = 10_000;
 
 impl Inner {
     /// The number of the message at a position of a log.
@@ -124,10 +127,12 @@ impl Inner {
 
     /// Removes what is too old or too much from the logs that this node leads. Every replica removes the same, because the
     /// leader says up to which message.
-    pub(super) fn trim_logs(&self) {
+    ///
+    /// Gives whether more may be left than goes at a time: then this is to be called again soon.
+    pub(super) fn trim_logs(&self) -> bool {
         // More may be kept by now: after a start this copy of the catalogue is as old as its snapshot.
         if !self.catalogue.get().is_some_and(|open| open.currency.is_current()) {
-            return;
+            return false;
         }
         let bounded = self.catalogue(|catalogue| {
             let bounded = catalogue.logs.queues.iter().filter(|(_, kept)| **kept != Retention::default());
@@ -142,6 +147,7 @@ impl Inner {
         // docs/decisions/0029-the-age-of-a-restored-log.md.
         let by_last_message = self.settings.restore_from.is_some()
             && matches!(self.catalogue(|catalogue| catalogue.restoration.is_some()), Ok(true));
+        let mut has_more = false;
         for (queue, shard, kept) in bounded.unwrap_or_default() {
             let Some(replica) = self.replica(shard).filter(|replica| replica.takes_upkeep()) else {
                 continue;
@@ -151,14 +157,16 @@ impl Inner {
                 state.machine().queue(queue).and_then(|log| {
                     let last = if by_last_message { log.last_time() } else { None };
                     let before = kept.age.zip(time).map(|(age, now)| now.min(last.unwrap_or(now)).saturating_sub(age));
-                    log.surplus(time.unwrap_or(0), before, kept.bytes)
+                    log.some_surplus(time.unwrap_or(0), before, kept.bytes, TRIMMED_AT_A_TIME)
                 })
             };
-            if let Some(upto) = surplus {
+            if let Some((upto, entries)) = surplus {
+                has_more |= entries >= TRIMMED_AT_A_TIME;
                 tracing::debug!(shard, queue, upto, "a log is trimmed");
                 self.put(shard, None, |commands| commands.trim(queue, upto));
             }
         }
+        has_more
     }
 }
 

@@ -59,16 +59,30 @@ impl Runs {
     /// A run from a time that is yet to come was stamped by a clock that was ahead. That says nothing of its age: it goes with
     /// those that came after it.
     pub(crate) fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>) -> Option<u64> {
+        self.some_surplus(now, before, bytes, usize::MAX).map(|(upto, _)| upto)
+    }
+
+    /// The same of the first runs, so many of them but for those of a time that is yet to come; and how many runs go.
+    pub(crate) fn some_surplus(
+        &self,
+        now: u64,
+        before: Option<u64>,
+        bytes: Option<u64>,
+        most: usize,
+    ) -> Option<(u64, usize)> {
         let (mut left, mut undated) = (self.bytes, 0);
         let mut upto = None;
-        let mut runs = self.runs.iter().peekable();
-        while let Some(run) = runs.next() {
+        let mut runs = self.runs.iter().enumerate().peekable();
+        while let Some((passed, run)) = runs.next() {
             let is_old = before.is_some_and(|before| run.time < before);
             let is_over = runs.peek().is_some() && bytes.is_some_and(|bytes| left > bytes);
             if is_old || is_over {
                 left -= undated + run.bytes;
                 undated = 0;
-                upto = Some(run.end() - 1);
+                upto = Some((run.end() - 1, passed + 1));
+                if passed + 1 >= most {
+                    break;
+                }
             } else if before.is_some() && run.time > now {
                 undated += run.bytes;
             } else {
@@ -157,6 +171,17 @@ mod tests {
         assert_eq!(log.surplus(NOW, None, Some(59)), Some(2));
         assert_eq!(log.surplus(NOW, None, Some(0)), Some(5));
         assert_eq!(log.surplus(NOW, Some(101), Some(10)), Some(5));
+    }
+
+    #[test]
+    fn a_large_surplus_is_found_a_part_at_a_time() {
+        let mut log = log(&[(1, 100, 2), (4, 9_000_000, 1), (5, 110, 3), (9, 120, 2), (12, 300, 1)]);
+        let mut parts = Vec::new();
+        while let Some((upto, runs)) = log.some_surplus(350, Some(200), None, 1) {
+            log.trim(upto, |_, _| ());
+            parts.push((upto, runs));
+        }
+        assert_eq!(parts, [(2, 1), (6, 2), (8, 1)]);
     }
 
     #[test]
