@@ -267,13 +267,10 @@ impl Archiver {
             }
             self.contact.have_turn(bytes).await;
             reached = true;
-            // Whatever was confirmed before then was taken by the leader before the last of these.
-            let last = last_time(found.entries.iter().map(|entry| entry.time));
             self.put(id, found, &mut place).await?;
             if place.is_torn {
                 continue;
             }
-            place.until = place.until.max(last);
             place.has_archived(bytes);
             group.hold_from(place.next).await?;
             self.keep(id, &place);
@@ -313,6 +310,8 @@ impl Archiver {
             .map(|entry| Entry { term: entry.term, time: entry.time, command: entry.command })
             .collect();
         let oldest = entries.iter().find(|entry| entry.command.is_some()).map(|entry| entry.time);
+        // Whatever was confirmed before then was taken by the leader before the last of these.
+        let until = last_time(entries.iter().map(|entry| entry.time));
         // The entry before may be gone from here: it is archived.
         let part = LogPart { group, first: found.first, term_before: place.term_before, entries };
         let (first, next, last_term) = (part.first, part.next(), part.last_term());
@@ -321,10 +320,14 @@ impl Archiver {
             Put::Written => {
                 self.count(bytes, oldest);
                 place.go_on_at(next, last_term);
+                place.until = place.until.max(until);
             }
             // Another leader was here, or an answer was lost: what is there has the same entries, if more or fewer of them.
             Put::Exists => match unless_damaged(&archive, || archive.log_part(group, first)).await? {
-                Some(part) => place.go_on_at(part.next(), part.last_term()),
+                Some(part) => {
+                    place.go_on_at(part.next(), part.last_term());
+                    place.until = place.until.max(last_time(part.entries.iter().map(|entry| entry.time)));
+                }
                 None => place.is_torn = true,
             },
         }

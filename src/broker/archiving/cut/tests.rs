@@ -2,6 +2,7 @@
 
 mod cut_off;
 mod histories;
+mod lost_answers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
