@@ -29,6 +29,8 @@ pub(crate) struct Import {
 /// How far a queue is, as the file in its folder says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reached {
+    /// How many queues were begun.
+    pub(crate) queues: usize,
     pub(crate) moved: u64,
     pub(crate) stage: String,
 }
@@ -91,13 +93,14 @@ impl Import {
 
     /// How far all queues are together, and what the one under way does; nothing where it has not begun.
     pub(crate) fn reached(&self) -> Reached {
-        let mut reached = Reached { moved: 0, stage: "settled".to_owned() };
+        let mut reached = Reached { queues: 0, moved: 0, stage: "settled".to_owned() };
         for entry in fs::read_dir(self.folder()).into_iter().flatten().flatten() {
             if entry.path().extension().is_none_or(|extension| extension != "json") {
                 continue;
             }
             let text = fs::read(entry.path()).unwrap();
             let one: serde_json::Value = serde_json::from_slice(&text).unwrap();
+            reached.queues += 1;
             reached.moved += one["moved"].as_u64().unwrap();
             let stage = one["stage"]["is"].as_str().unwrap();
             if stage != "settled" {
@@ -109,22 +112,26 @@ impl Import {
 
     /// Waits until so many messages are moved; false where the run ended before.
     pub(crate) fn wait_for(&self, running: &mut Running, moved: u64) -> bool {
-        self.wait_until(running, moved, |_| true)
+        self.wait_until(running, |reached| reached.moved >= moved)
     }
 
     /// Waits until so many messages are moved, and others are on their way to FerryMQ; false where the run ended before.
     pub(crate) fn wait_for_publishing(&self, running: &mut Running, moved: u64) -> bool {
-        self.wait_until(running, moved, |stage| stage == "publishing")
+        self.wait_until(running, |reached| reached.moved >= moved && reached.stage == "publishing")
     }
 
-    fn wait_until(&self, running: &mut Running, moved: u64, is_stage: impl Fn(&str) -> bool) -> bool {
+    /// Waits until so many queues are begun; false where the run ended before.
+    pub(crate) fn wait_for_queues(&self, running: &mut Running, queues: usize) -> bool {
+        self.wait_until(running, |reached| reached.queues >= queues)
+    }
+
+    fn wait_until(&self, running: &mut Running, is_there: impl Fn(Reached) -> bool) -> bool {
         let began = Instant::now();
-        let is_there = |reached: Reached| reached.moved >= moved && is_stage(&reached.stage);
         while !is_there(self.reached()) {
             if running.child.as_mut().unwrap().try_wait().unwrap().is_some() {
                 return false;
             }
-            assert!(began.elapsed() < PATIENCE, "waited in vain for {moved} messages: {:?}", self.reached());
+            assert!(began.elapsed() < PATIENCE, "waited in vain: {:?}", self.reached());
             thread::yield_now();
         }
         true

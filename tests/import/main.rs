@@ -337,6 +337,39 @@ async fn a_move_does_not_end_well_while_a_consumer_of_rabbitmq_may_hold_messages
 }
 
 #[tokio::test]
+async fn a_move_does_not_end_well_where_a_queue_that_was_moved_gets_more_while_another_is() {
+    let (rabbit, home) = (Rabbit::with("refilled"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "billed", "classic").await;
+    // The import gets nothing of the second queue, and waits, as long as another consumer is its single active one.
+    let mut arguments = FieldTable::default();
+    arguments.insert("x-single-active-consumer".into(), AMQPValue::Boolean(true));
+    let durable = QueueDeclareOptions { durable: true, ..Default::default() };
+    channel.queue_declare("paid".into(), durable, arguments).await.unwrap();
+    channel
+        .queue_bind("paid".into(), "orders".into(), "paid.#".into(), Default::default(), FieldTable::default())
+        .await
+        .unwrap();
+    goods::put(&channel, "paid", 0..2).await;
+    channel.basic_qos(1, Default::default()).await.unwrap();
+    let _active =
+        channel.basic_consume("paid".into(), "active".into(), Default::default(), FieldTable::default()).await.unwrap();
+    goods::wait_for(&rabbit.uri(), "paid", 1).await;
+    let import = Import::new(&rabbit, &home);
+    let mut running = import.start(&[]);
+    // Queues are moved in the order of their names.
+    assert!(import.wait_for_queues(&mut running, 2), "it ended before the second queue was begun");
+    goods::put(&channel, "billed", 0..3).await;
+    channel.basic_cancel("active".into(), Default::default()).await.unwrap();
+    let output = running.ended();
+    let end = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(1) && end.contains("billed: 3 messages came while"), "{end}");
+    import.succeeds(&[]);
+    goods::take(&home.uri(), "billed", 0..3).await;
+}
+
+#[tokio::test]
 async fn definitions_are_made_and_what_is_not_there_is_said() {
     let (rabbit, home) = (Rabbit::with("defined"), Home::with(&small_shop()));
     let _dev = home.start();

@@ -136,13 +136,19 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
 }
 
 async fn messages(errand: &Errand, links: &mut Links, plan: &Plan) -> Result<Vec<Row>, ImportError> {
-    let mut rows = Vec::new();
+    let mut done = Vec::new();
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
         let reached = mover::run(errand, links, queue).await?;
-        let (from, to) = links.both()?;
-        let left = still_there(from, &reached).await?;
+        let (_, to) = links.both()?;
         let now = all_there(to, &reached.queue, reached.there_before + reached.moved).await?;
         let verified = if errand.verify { Some(verify(errand, to, &reached, now).await?) } else { None };
+        done.push((reached, now, verified));
+    }
+    // Only now: a queue that was moved can get more while others are, also where no program runs, as their dead letters.
+    let (from, _) = links.both()?;
+    let mut rows = Vec::new();
+    for (reached, now, verified) in done {
+        let left = still_there(from, &reached).await?;
         rows.push(Row { reached, left, now, verified });
     }
     Ok(rows)
