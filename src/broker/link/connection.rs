@@ -17,7 +17,7 @@ use tokio::{
 
 use super::frame::{self, Kind};
 
-/// Bytes that may wait to go out. A connection that is slower than that is given up, and made anew.
+/// Bytes that may wait to go out. A connection that is slower than that is given up once they are out, and made anew.
 const MAX_WAITING_BYTES: usize = 256 << 20;
 /// What a frame that waits counts beyond its content: its head, its place in the queue, and what is allocated for both. For a
 /// notice that is many times its own bytes.
@@ -82,7 +82,7 @@ impl Outgoing {
 
     /// Whether it was too slow once, and did not take a frame. It takes no other then, though there may be room again: what is
     /// told is told once, and whoever told it finds out what was lost only when the connection is made anew.
-    pub(super) fn is_overfull(&self) -> bool {
+    fn is_overfull(&self) -> bool {
         self.has_refused.load(Ordering::Relaxed)
     }
 
@@ -173,7 +173,13 @@ impl Drop for Answer {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::timeout;
+
     use super::*;
+    use crate::link::{
+        dial::read_answers,
+        pings::{PING, Pings},
+    };
 
     #[tokio::test]
     async fn a_connection_that_did_not_take_a_frame_is_given_up_though_all_others_went_out() {
@@ -191,6 +197,20 @@ mod tests {
         assert!(!out.send(Kind::Ping, 0, Bytes::new()), "there is room again, and one frame is missing");
         assert!(out.is_overfull());
         writing.abort();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dialler_that_had_no_room_for_a_frame_ends_behind_those_that_it_took() {
+        let (out, waiting) = Outgoing::new();
+        let large = Bytes::from(vec![0; 1 << 20]);
+        while out.send(Kind::Tell, 0, large.clone()) {}
+        let (asked, pings) = (Asked::default(), Pings::default());
+        let (mut near, _far) = tokio::io::duplex(1);
+        let mut read = Box::pin(read_answers(&mut near, &out, &asked, &pings));
+        assert!(timeout(PING * 2, &mut read).await.is_err(), "none of them has gone out");
+        let mut written = Box::pin(tokio::task::coop::unconstrained(write(tokio::io::sink(), waiting)));
+        assert!(futures::poll!(&mut written).is_pending());
+        assert!(timeout(PING * 2, &mut read).await.is_ok());
     }
 
     #[tokio::test]

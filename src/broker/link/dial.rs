@@ -357,7 +357,7 @@ async fn serve<R: Receive>(theirs: &Hello, socket: Stream, slot: &Slot, receiver
     error
 }
 
-async fn read_answers(
+pub(super) async fn read_answers(
     input: &mut (impl AsyncReadExt + Unpin),
     out: &Outgoing,
     asked: &Asked,
@@ -377,7 +377,8 @@ async fn read_answers(
                 }
                 let is_silent = heard.elapsed() > SILENCE;
                 pings.set_silent(is_silent);
-                if (is_silent && moved.elapsed() > SILENCE) || out.is_overfull() {
+                // What it took goes out first: all is sent again over the next one, which may overflow at once.
+                if (is_silent && moved.elapsed() > SILENCE) || out.is_spent() {
                     return io::ErrorKind::TimedOut.into();
                 }
                 out.send(Kind::Ping, 0, Bytes::new());
