@@ -320,7 +320,9 @@ impl RaftSnapshotBuilder<Types> for Builder {
             .unwrap_or_else(PoisonError::into_inner)
             .take()
             .ok_or_else(|| io::Error::other("this snapshot was built already"))?;
-        self.file.write(&self.log, self.meta.clone(), state).await
+        let written = self.file.write(&self.log, self.meta.clone(), state).await?;
+        // Openraft takes only this of it. Told of a later state that came in, it would purge the log before that is installed.
+        Ok(Snapshot { meta: self.meta.clone(), ..written })
     }
 }
 
@@ -421,7 +423,8 @@ mod tests {
         let mut begun = host.get_snapshot_builder().await;
         let later = install(&mut host, &directory).await;
         // Openraft runs it beside everything else.
-        begun.build_snapshot().await.unwrap();
+        let built = begun.build_snapshot().await.unwrap();
+        assert_eq!(built.meta.last_log_id, Some(log_id(1, 5)), "only its installation tells of the later one");
         let there = host.get_current_snapshot().await.unwrap().unwrap();
         assert_eq!(there.meta.last_log_id, later.last_log_id, "the log is purged up to that one");
     }
