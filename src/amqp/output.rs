@@ -23,6 +23,8 @@ pub(crate) struct Output {
     ahead_bytes: usize,
     tail: BytesMut,
     fill: Fill,
+    /// The most that has waited since it was made anew.
+    peak: usize,
 }
 
 /// How much there is in a buffer before it is empty again.
@@ -108,7 +110,26 @@ impl Output {
     }
 
     /// So many bytes were written.
-    pub(crate) fn written(&mut self, mut count: usize) {
+    pub(crate) fn written(&mut self, count: usize) {
+        self.peak = self.peak.max(self.len());
+        self.advance(count);
+        if self.peak > KEPT_BYTES && self.len() <= self.peak / 8 {
+            self.renew();
+        }
+    }
+
+    /// Moves what is left to a new buffer. Only that is counted, and it would keep a whole body, or the buffer that had it all,
+    /// for as long as the client likes.
+    fn renew(&mut self) {
+        let mut tail = BytesMut::with_capacity(self.len());
+        for bytes in &self.ahead {
+            tail.put_slice(bytes);
+        }
+        tail.put_slice(&self.tail);
+        *self = Self { tail, ..Self::default() };
+    }
+
+    fn advance(&mut self, mut count: usize) {
         self.fill.now = self.fill.now.max(self.tail.len());
         while let Some(first) = self.ahead.front_mut() {
             let step = count.min(first.len());
@@ -163,6 +184,28 @@ mod tests {
             write(8);
         });
         assert!(write(8) < SMALL_BYTES);
+    }
+
+    #[test]
+    fn no_large_buffer_is_kept_for_little_that_is_left_or_for_nothing() {
+        const MUCH: usize = 4 * KEPT_BYTES;
+        for left in [0, 100] {
+            let mut output = Output::default();
+            output.tail().put_bytes(7, MUCH);
+            output.written(MUCH - left);
+            assert!(!output.tail().try_reclaim(KEPT_BYTES));
+            assert_eq!(all(&mut output, usize::MAX), vec![7; left]);
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_large_body_keeps_nothing_of_the_rest() {
+        let body = Bytes::from(vec![7; 4 * KEPT_BYTES]);
+        let mut output = Output::default();
+        output.content(3, &[], &body, 128 * 1024 + OVERHEAD_BYTES);
+        output.written(output.len() - 3);
+        assert!(body.is_unique());
+        assert_eq!(all(&mut output, usize::MAX), [7, 7, FRAME_END]);
     }
 
     #[test]
