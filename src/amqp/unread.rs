@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use ferrymq_core::{ConsumerId, Session, Share};
+use ferrymq_core::{ConsumerId, Session, Share, is_mostly_empty};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{channel::Room, link::Link};
@@ -20,6 +20,8 @@ pub(crate) const LITTLE: usize = 128 * 1024;
 /// Where more than this waits beside deliveries, no requests are read, whatever memory there is. High, so that a client that
 /// publishes all before it reads its confirms gets far.
 const REQUESTS_MARK: usize = 8 * 1024 * 1024;
+/// Batches that room is kept for: those of one window.
+const ROOM: usize = 1024;
 
 /// A consumer whose deliveries wait.
 #[derive(Debug, Default)]
@@ -78,6 +80,9 @@ impl Unread {
     fn pop(&mut self, written: u64) -> Option<Batch> {
         while self.batches.front()?.end <= written {
             let batch = self.batches.pop_front()?;
+            if is_mostly_empty(self.batches.len(), self.batches.capacity()) {
+                self.batches.shrink_to(ROOM);
+            }
             self.delivered -= batch.bytes;
             // A batch of no bytes may outlast its owner.
             let Entry::Occupied(mut owner) = self.owners.entry(batch.consumer) else { return Some(batch) };
@@ -173,5 +178,15 @@ mod tests {
             assert_eq!((unread.orphaned, Arc::strong_count(&room) - 1), (orphaned, rooms));
         }
         assert_eq!((unread.delivered, unread.owners.len()), (0, 0));
+    }
+
+    #[test]
+    fn no_room_is_kept_for_batches_that_waited_once() {
+        let mut unread = Unread::new(Memory::default().share(Work::Reading));
+        for end in 1..=100_000 {
+            unread.push(Batch { consumer: ConsumerId(1), deliveries: 1, bytes: 1, end });
+        }
+        assert_eq!(std::iter::from_fn(|| unread.pop(100_000)).count(), 100_000);
+        assert!(unread.batches.capacity() <= ROOM);
     }
 }
