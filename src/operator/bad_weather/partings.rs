@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ferrymq_api::{ConditionType, Reason};
+use kube::runtime::reflector::ObjectRef;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -13,8 +14,13 @@ use super::{
     condition, refusal, under,
 };
 use crate::{
-    fixture::{topic_resource, user_resource},
+    context::Context,
+    fixture::{settings, topic_resource, user_resource},
+    message_queue::{apply, dereference::Observed, reconcile},
+    metrics::Stores,
     names::{BACKUP_FINALIZER, TOPIC_FINALIZER, USER_FINALIZER, VOLUMES_FINALIZER},
+    objects::{Kind, Object},
+    watched::resources,
 };
 
 /// A user `billing` of the cluster.
@@ -363,6 +369,42 @@ async fn volumes_stay_where_their_cluster_is_deleted_without_what_it_owns() {
     server.keep(path, set);
     assert_eq!(held_after(&server, is_deleted_with("Delete")).await, (0, Some(0)));
     assert!(server.has(path));
+}
+
+fn context_of(server: &Arc<ApiServer>) -> Context {
+    let stores =
+        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+    Context::new(server.client(), settings(), stores).0
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_was_read_of_a_cluster_is_not_kept_after_a_write_has_failed() {
+    let server = ApiServer::new(Weather::Conflicts);
+    let (context, key) = (Arc::new(context_of(&server)), ObjectRef::new("orders").within("shop"));
+    context.snapshots.keep(&key, context.snapshots.begin(&key), Observed::default());
+    let cluster = Arc::new(serde_json::from_value(server.cluster()).unwrap());
+    assert!(reconcile(cluster, Arc::clone(&context)).await.unwrap_err().is_conflict());
+    assert!(context.snapshots.get(&key).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn volumes_stay_where_writes_were_under_way_as_their_cluster_was_deleted_without_what_it_owns() {
+    let server = with_claim_that_goes().await;
+    let context = context_of(&server);
+    for (kind, name, all) in [
+        (Kind::ConfigMap, "orders-config", "/api/v1/namespaces/shop/configmaps"),
+        (Kind::StatefulSet, "orders", "/apis/apps/v1/namespaces/shop/statefulsets"),
+    ] {
+        let path = format!("{all}/{name}");
+        let read = server.object(&path).unwrap();
+        let (mut orphan, mut wanted) = (read.clone(), read.clone());
+        orphan["metadata"]["ownerReferences"] = json!([]);
+        server.keep(&path, orphan);
+        wanted["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+        let object = Object::new(kind, name.to_owned(), &wanted).unwrap();
+        let _ = apply::one("shop", &object, Some(&read), &context).await;
+    }
+    assert_eq!(held_after(&server, is_deleted_with("Delete")).await, (0, Some(0)));
 }
 
 #[tokio::test(start_paused = true)]

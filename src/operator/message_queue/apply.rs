@@ -188,7 +188,8 @@ async fn put(
     }
     let mut value = object.value.clone();
     // A Secret is made of what it held when it was read: a password that somebody has replaced since is not put back.
-    if object.kind == Kind::Secret
+    // Nor is the owner of the ConfigMap: that it has none is what keeps the volumes after `--cascade=orphan`.
+    if matches!(object.kind, Kind::Secret | Kind::ConfigMap)
         && let Some(version) = there.and_then(|there| there.pointer("/metadata/resourceVersion"))
         && let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut)
     {

@@ -135,6 +135,8 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
             }
             Ok(_) => {}
             Err(error) => {
+                // What was read may be what the write failed for, and a watch may be late in telling so.
+                context.snapshots.forget(&key);
                 done.setback = to_be_told(resource, &error, &context).or(done.setback);
                 publish(resource, status::of(resource, &cluster, &observed, &plan, &done), &context).await?;
                 return Err(error);
