@@ -10,7 +10,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_queue::{ConsumerKey, Effect, HandedOut, Handout, Queue, QueueId, ShardMachine, Wanted};
+use ferrymq_queue::{
+    Consumer, ConsumerKey, Effect, HandedOut, Handout, Queue, QueueId, ShardMachine, UnderWay, Wanted,
+};
 use ferrymq_replication::NodeId;
 
 use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt};
@@ -44,7 +46,7 @@ pub(super) struct Lead {
     reading: Option<QueueId>,
     /// Queues that are renewed, or deleted on a condition, and how many times that is being decided.
     closing: HashMap<QueueId, u32>,
-    /// Queues that are to go with their last consumer, and had none when it was looked last.
+    /// Queues that are to go with their last consumer, and have had none since it was looked last.
     pub(super) deserted: BTreeSet<QueueId>,
     /// Queues that a consumer has left since it was looked whether it was their last.
     pub(super) left: BTreeSet<QueueId>,
@@ -117,6 +119,13 @@ impl Lead {
     pub(super) fn handout_for(&mut self, node: NodeId, queue: QueueId) -> &mut Handout {
         self.nodes.insert(node);
         self.handouts.entry(queue).or_default()
+    }
+
+    /// Attaches a consumer, also one that is back; gives false where another one has the queue for itself. Where it is lost, its
+    /// queue has all of its time again.
+    pub(super) fn attach(&mut self, queue: QueueId, consumer: Consumer, under_way: UnderWay) -> bool {
+        self.deserted.remove(&queue);
+        self.handout_for(consumer.key.node, queue).attach(consumer, under_way)
     }
 
     /// Follows what happened; gives the queues in which something may be handed out by it.

@@ -163,7 +163,7 @@ impl ShardState {
         if !lead.awaited.is_empty() || lead.is_closing(id) || self.machine.is_gone(id) {
             return None;
         }
-        let attached = lead.handout_for(node, id).attach(consumer_of(node, attachment), UnderWay::default());
+        let attached = lead.attach(id, consumer_of(node, attachment), UnderWay::default());
         self.hand_out(id);
         Some(attached)
     }
@@ -178,7 +178,7 @@ impl ShardState {
         }
     }
 
-    /// Looks for queues that are to go with their last consumer, and had none the last time either: a node that is out of
+    /// Looks for queues that are to go with their last consumer, and have had none since the last time: a node that is out of
     /// reach, or has yet to tell a new leader of its consumers, has some time for that.
     pub(crate) fn find_deserted(&mut self) {
         #[cfg(feature = "simulation")]

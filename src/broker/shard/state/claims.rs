@@ -87,7 +87,7 @@ impl ShardState {
         for attachment in claims.attachments {
             let under_way = UnderWay::of(under_way.get(&attachment.consumer).copied().unwrap_or_default());
             let attached = find(&self.machine, attachment.queue)
-                .is_some_and(|(id, _)| lead.handout_for(node, id).attach(consumer_of(node, &attachment), under_way));
+                .is_some_and(|(id, _)| lead.attach(id, consumer_of(node, &attachment), under_way));
             // Its queue is gone, or another one has it for itself: its client is told, and does not wait for nothing.
             if !attached {
                 self.outlet.gone(ConsumerKey { node, consumer: attachment.consumer });

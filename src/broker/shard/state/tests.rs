@@ -142,6 +142,23 @@ fn a_queue_whose_last_consumer_went_with_a_leader_goes_when_nobody_comes_back_fo
 }
 
 #[test]
+fn a_queue_whose_consumer_was_back_between_two_looks_has_all_of_its_time_again() {
+    let told = Arc::new(Told::default());
+    let (mut state, _) = leader(&told, &[&[(QUEUE, 1)]]);
+    apply(&mut state, 2, |commands| commands.passing(QUEUE));
+    state.find_deserted();
+    state.claim(2, 1, Claims { attachments: vec![attachment(7)], ..Claims::default() });
+    state.node_gone(2);
+    state.find_deserted();
+    assert_eq!(state.attach(3, &attachment(8)), Some(true));
+    state.node_gone(3);
+    state.find_deserted();
+    assert!(told.deserted.lock().unwrap().is_empty());
+    state.find_deserted();
+    assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[test]
 fn a_queue_is_renewed_in_one_term_and_only_where_no_consumer_is_within_reach() {
     let told = Arc::new(Told::default());
     let (mut state, _) = leader(&told, &[&[(QUEUE, 1)]]);
