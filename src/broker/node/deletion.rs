@@ -230,7 +230,7 @@ impl Inner {
         });
     }
 
-    /// Nodes whose sessions are over: those that are given up, and those that were silent the last time already.
+    /// Nodes whose sessions are over: those that are given up, and those that have been silent since the last time.
     /// Only who leads the catalogue judges that, and only while a majority follows it: who is cut off from all others would
     /// take each of them for lost, and delete their queues as soon as it reaches them again.
     pub(super) async fn lost_nodes(&self, away_before: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -240,7 +240,8 @@ impl Inner {
         } else {
             BTreeSet::new()
         };
-        let lost = away.intersection(away_before).copied().collect();
+        let answered = self.reach.take_answered();
+        let lost = away.intersection(away_before).copied().filter(|node| !answered.contains(node)).collect();
         *away_before = away;
         lost
     }
@@ -272,7 +273,7 @@ mod tests {
     use super::*;
     use crate::{
         link::{Hello, Peer, Receive, listen},
-        node::fixture::{catalogue_of, first_request, leader, node, until_put},
+        node::fixture::{catalogue_of, first_request, lead_catalogue, leader, node, until_put},
     };
 
     /// Node 2, to which only the lane of heartbeats is open.
@@ -318,6 +319,21 @@ mod tests {
         assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3])).await, BTreeSet::from([3]));
         node.links.close();
         listening.abort();
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_answered_between_two_looks_keeps_its_sessions() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        lead_catalogue(&node).await;
+        let (wanted, network) = (HashMap::from([(2, "127.0.0.1:1".to_owned())]), &node.settings.network);
+        node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), &node));
+        let mut away = BTreeSet::from([2]);
+        Receive::reachable(&*node, 2, true);
+        Receive::reachable(&*node, 2, false);
+        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::new());
+        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([2]));
+        node.links.close();
     }
 
     #[tokio::test]

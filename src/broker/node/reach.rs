@@ -4,7 +4,7 @@
 //! anything: docs/decisions/0027-links-that-work-one-way.md.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -19,7 +19,11 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The connections that other nodes make to this one.
 #[derive(Default)]
-pub(super) struct Reach(Mutex<BTreeMap<NodeId, Incoming>>);
+pub(super) struct Reach {
+    incoming: Mutex<BTreeMap<NodeId, Incoming>>,
+    /// Nodes to which this one's own link has begun or ended since that was asked last.
+    answered: Mutex<BTreeSet<NodeId>>,
+}
 
 enum Incoming {
     Open,
@@ -35,10 +39,16 @@ impl Reach {
 
     /// This node's own link to another one has begun, or has ended. The time for which that was away does not count against it.
     pub(super) fn dialled(&self, node: NodeId) {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
         let mut nodes = self.nodes();
         if !matches!(nodes.get(&node), Some(Incoming::Open)) {
             nodes.insert(node, Incoming::Awaited(Instant::now()));
         }
+    }
+
+    /// Nodes to which a link has begun or ended since the last call: they have answered meanwhile, if only for a while.
+    pub(super) fn take_answered(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut *self.answered.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn is_connected(&self, node: NodeId) -> bool {
@@ -50,7 +60,7 @@ impl Reach {
     }
 
     fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Incoming>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.incoming.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
