@@ -9,7 +9,8 @@ async fn a_shard_that_loses_its_majority_before_it_is_restored_is_made_of_the_ar
     let (node, queue, _) = leader().await;
     let group = lead_catalogue(&node).await;
     let [led, being_made, short, nowhere] = [0, 1, 2, 3].map(|after| (queue.shard - 1 + after) % 12 + 1);
-    // The other one is no node any more.
+    // The other one was a node once, and is none any more.
+    group.machine().catalogue.records.next_node = 2;
     node.open_replica(short, Some(BTreeSet::from([1, 2]))).await.unwrap();
     while node.remains(short).sides.is_empty() {
         tokio::task::yield_now().await;
