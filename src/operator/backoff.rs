@@ -45,6 +45,11 @@ impl Backoff {
         self.rows().get(what).map(|row| (row.count, row.last))
     }
 
+    /// Whether the [`pause`] after its last failure is over, or there was none.
+    pub(crate) fn is_due(&self, what: &str, first: Duration) -> bool {
+        self.failures(what).is_none_or(|(count, last)| last.elapsed() >= pause(count, first, None))
+    }
+
     /// It is about this now: failures at anything else that begins so are of no row any more.
     pub(crate) fn turned_to(&self, beginning: &str, what: &str) {
         self.rows().retain(|other, _| other == what || !other.starts_with(beginning));

@@ -67,6 +67,8 @@ pub(crate) struct Context {
     pub(crate) refusals: Refusals,
     /// Objects that do not stay as they were written, by what was to be written.
     pub(crate) overwritten: Backoff,
+    /// Claims that were read, and are not to be labelled.
+    pub(crate) passed_over: Backoff,
     recorder: Mutex<(Recorder, u32)>,
     reporter: Reporter,
     /// When the counters of a resource were last written into its status.
@@ -104,6 +106,7 @@ impl Context {
             backoff: Backoff::default(),
             refusals: Refusals::default(),
             overwritten: Backoff::default(),
+            passed_over: Backoff::default(),
             counted: Mutex::default(),
         };
         (context, looked_at)

@@ -141,14 +141,15 @@ pub(crate) async fn look_after(
         aside("a pod on a dead machine", cluster, context, done, force(resource, ordinal, machine, observed, context))
             .await;
     }
-    done.setback = unlabelled::label(resource, cluster, observed, context).await.or(done.setback.take());
+    let own = own_serving(resource, observed);
+    done.setback = unlabelled::label(cluster, &own, observed, context).await.or(done.setback.take());
     done.setback = reclaim::take(resource, observed, context).await.or(done.setback.take());
     volumes::grow(resource, cluster, observed, context, done).await;
     if matches!(plan.forming, Forming::Finish | Forming::Done) {
         let backups = backups::carry_out(resource, cluster, observed, Timestamp::now(), context);
         aside("backups", cluster, context, done, backups).await;
     }
-    tell_who_may_log_in(resource, observed, context, done).await;
+    tell_who_may_log_in(resource, &own, observed, context, done).await;
 }
 
 /// What is done for brokers that run while nothing else can be: who may log in does not depend on the spec or on the StatefulSet,
@@ -157,15 +158,21 @@ pub(crate) async fn look_after_users(resource: &MessageQueue, observed: &Observe
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     // Until then the Secrets may be somebody else's.
     if formation.is_some_and(|formation| formation.complete) && !resource.spec.paused {
-        tell_who_may_log_in(resource, observed, context, done).await;
+        tell_who_may_log_in(resource, &own_serving(resource, observed), observed, context, done).await;
     }
 }
 
 /// Tells the cluster's own brokers, whatever others there are.
-async fn tell_who_may_log_in(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
-    if !own_serving(resource, observed).is_empty() {
-        tell_credentials(resource, observed, context, done).await;
-        remove_orphans(resource, observed, context).await;
+async fn tell_who_may_log_in(
+    resource: &MessageQueue,
+    own: &[u32],
+    observed: &Observed,
+    context: &Context,
+    done: &mut Done,
+) {
+    if !own.is_empty() {
+        tell_credentials(resource, own, observed, context, done).await;
+        remove_orphans(resource, own, observed, context).await;
     }
 }
 
@@ -250,7 +257,13 @@ fn credentials_version(observed: &Observed, members: Option<(usize, u64)>) -> Op
 /// Tells the brokers the user of the Secret, where they were not told of this state of it: after the cluster was formed, as
 /// an earlier try may have done that with another password; after it was found on retained volumes, after somebody changed the
 /// Secret, and when it has other members. Whoever was let in by a `User` that went meanwhile is let in no more.
-async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context: &Context, done: &mut Done) {
+async fn tell_credentials(
+    resource: &MessageQueue,
+    own: &[u32],
+    observed: &Observed,
+    context: &Context,
+    done: &mut Done,
+) {
     let members = observed
         .view
         .as_ref()
@@ -268,7 +281,7 @@ async fn tell_credentials(resource: &MessageQueue, observed: &Observed, context:
         return;
     }
     let mut why = None;
-    for ordinal in own_serving(resource, observed) {
+    for &ordinal in own {
         let Ok(Some(client)) = client(observed, ordinal) else { continue };
         let told = match client.put_user(&user(observed)).await {
             Ok(()) => user::remove_orphans(resource, &client, context).await,
@@ -306,12 +319,12 @@ fn name_is_declared(resource: &MessageQueue, username: &str) -> Trouble {
 }
 
 /// Lets nobody in any more, now and then, whose `User` is gone without having told a broker.
-async fn remove_orphans(resource: &MessageQueue, observed: &Observed, context: &Context) {
+async fn remove_orphans(resource: &MessageQueue, own: &[u32], observed: &Observed, context: &Context) {
     #[cfg(test)]
     if crate::model::Flaw::KeepOrphans.is_set() {
         return;
     }
-    let client = own_serving(resource, observed).first().and_then(|ordinal| client(observed, *ordinal).ok().flatten());
+    let client = own.first().and_then(|ordinal| client(observed, *ordinal).ok().flatten());
     let Some(client) = client.filter(|_| context.orphans.is_due(&resource.uid().unwrap_or_default())) else { return };
     if let Err(error) = user::remove_orphans(resource, &client, context).await {
         let cluster = resource.name_any();

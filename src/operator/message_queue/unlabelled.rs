@@ -2,7 +2,9 @@
 //! finds one by its labels. With these it may be grown and deleted, so a name alone is not enough to get them. See
 //! docs/decisions/0025-the-operator-deletes-volumes.md.
 
-use ferrymq_api::{Cluster, MessageQueue};
+use std::time::Duration;
+
+use ferrymq_api::Cluster;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{
     Api, ResourceExt,
@@ -13,19 +15,17 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::ReconcileError,
-    message_queue::{act::own_serving, dereference::Observed, trouble::Trouble},
+    message_queue::{dereference::Observed, trouble::Trouble},
     names,
 };
 
-/// Labels the claims that were not listed, and on which a broker serves in this cluster. Gives what there is to say of a refusal.
-pub(super) async fn label(
-    resource: &MessageQueue,
-    cluster: &Cluster,
-    observed: &Observed,
-    context: &Context,
-) -> Option<Trouble> {
+/// How soon a claim that was left as it is is read again, at first: no watch tells when its owner or its labels go.
+const AGAIN: Duration = Duration::from_secs(30);
+
+/// Labels the claims that were not listed, of these brokers that serve in this cluster. Gives what there is to say of a refusal.
+pub(super) async fn label(cluster: &Cluster, own: &[u32], observed: &Observed, context: &Context) -> Option<Trouble> {
     let mut refused = None;
-    for ordinal in own_serving(resource, observed) {
+    for &ordinal in own {
         if !observed.claims.contains_key(&ordinal) {
             let name = names::claim(&cluster.name, ordinal);
             let what = format!("{}/{name} is labelled", cluster.namespace);
@@ -39,12 +39,17 @@ pub(super) async fn label(
 /// Labels a claim in the state in which it is read, unless it has an owner, or a label that the cluster would not give it: what
 /// another StatefulSet has made always has one, and its volume may hold more than the broker's data.
 async fn label_one(cluster: &Cluster, name: &str, context: &Context) -> Result<(), ReconcileError> {
+    let key = format!("{}/{name}", cluster.namespace);
+    if !context.passed_over.is_due(&key, AGAIN) {
+        return Ok(());
+    }
     let claims = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &cluster.namespace);
     let what = || format!("PersistentVolumeClaim {name}");
     let read = claims.get_opt(name).await.map_err(|source| ReconcileError::Read { what: what(), source })?;
     let Some(claim) = read else { return Ok(()) };
     let labels = names::labels(cluster);
     if !claim.owner_references().is_empty() || claim.labels().iter().any(|(key, it)| labels.get(key) != Some(it)) {
+        context.passed_over.failed(&key);
         return Ok(());
     }
     let patch = json!({"metadata": {"resourceVersion": claim.resource_version(), "labels": labels}});
@@ -67,6 +72,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, node, resource, rolling, settings},
+        message_queue::act::own_serving,
         metrics::Stores,
         watched::resources,
     };
@@ -75,6 +81,11 @@ mod tests {
 
     /// What cluster `c` asks of the API server, where the list lacks the third claim, and that has this metadata.
     async fn requests(metadata: Value, phase: Phase, id: Option<&str>) -> String {
+        requests_after(&[Duration::ZERO], metadata, phase, id).await
+    }
+
+    /// The same, where it looks after each of these pauses.
+    async fn requests_after(pauses: &[Duration], metadata: Value, phase: Phase, id: Option<&str>) -> String {
         let asked = Arc::new(Mutex::new(Vec::<String>::new()));
         let noted = Arc::clone(&asked);
         let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata}).to_string();
@@ -92,11 +103,14 @@ mod tests {
         resource.status.get_or_insert_default().formation = from_value(formation).unwrap();
         observed.claims.remove(&2);
         observed.brokers.insert(2, Ok(node(2, phase, id)));
-        assert!(label(&resource, &cluster(THREE), &observed, &context).await.is_none());
+        for pause in pauses {
+            tokio::time::advance(*pause).await;
+            assert!(label(&cluster(THREE), &own_serving(&resource, &observed), &observed, &context).await.is_none());
+        }
         asked.lock().unwrap().join(" ")
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_claim_that_was_made_by_hand_is_labelled_once_its_broker_serves_in_this_cluster() {
         assert_eq!(requests(json!({}), Phase::Serving, Some("c")).await, "GET PATCH");
         for (phase, id) in [(Phase::Unformed, None), (Phase::Starting, Some("c")), (Phase::Serving, Some("another"))] {
@@ -104,7 +118,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_claim_with_an_owner_or_a_label_of_others_is_left_as_it_is() {
         for metadata in [
             json!({"labels": {"app.kubernetes.io/name": "rabbitmq"}}),
@@ -113,5 +127,11 @@ mod tests {
         ] {
             assert_eq!(requests(metadata.clone(), Phase::Serving, Some("c")).await, "GET", "{metadata}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_claim_that_is_left_as_it_is_is_read_again_only_after_a_while() {
+        let (pauses, theirs) = ([Duration::ZERO, AGAIN / 2, AGAIN], json!({"labels": {"app": "orders"}}));
+        assert_eq!(requests_after(&pauses, theirs, Phase::Serving, Some("c")).await, "GET GET");
     }
 }
