@@ -16,7 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     AdminError, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation, NewUser, NodeRemoval,
     NodeStatus, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
-    TopicRemoval, TopicView, UserDeclaration, UserRemoval, UserView, ZoneOfNode, limits, routes,
+    TopicRemoval, TopicView, UserDeclaration, UserRemoval, UserTaken, UserView, ZoneOfNode, limits, routes,
 };
 
 /// The longest that a call may take, but [`Client::hand_over`].
@@ -466,13 +466,15 @@ impl Client {
         self.send(Method::DELETE, routes::USER, removal).await
     }
 
-    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes.
+    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. A
+    /// broker that is too old to give a stamp answers with nothing.
     ///
     /// # Errors
     ///
     /// [`CallError`].
-    pub async fn put_user(&self, user: &NewUser) -> Result<(), CallError> {
-        self.send(Method::PUT, routes::USERS, user).await
+    pub async fn put_user(&self, user: &NewUser) -> Result<Option<UserTaken>, CallError> {
+        let (status, body) = self.call(Method::PUT, routes::USERS, written(routes::USERS, user)?, self.timeout).await?;
+        if status == StatusCode::NO_CONTENT { Ok(None) } else { self.read(routes::USERS, status, &body) }
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, route: &'static str) -> Result<T, CallError> {

@@ -59,4 +59,4 @@ pub use topic::{
     Adoption, Owner, QueueInTopic, QueueView, TopicBinding, TopicDeclaration, TopicList, TopicLog, TopicName,
     TopicRemoval, TopicView, TopicsAfter,
 };
-pub use user::{Permission, UserDeclaration, UserDeclared, UserList, UserRemoval, UserView, UsersAfter};
+pub use user::{Permission, UserDeclaration, UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter};

@@ -5,7 +5,8 @@ use std::future::Future;
 use crate::{
     AdminError, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation, NewUser, NodeRemoval,
     NodeStatus, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
+    ZoneOfNode,
 };
 
 /// A node, as the admin API sees it. Cheap to clone. Every call is bounded in time.
@@ -74,5 +75,5 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
 
     /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. The name of
     /// a declared user is refused with [`Reason::Owned`](crate::Reason::Owned), and nothing changes.
-    fn put_user(&self, user: NewUser) -> impl Future<Output = Result<(), AdminError>> + Send;
+    fn put_user(&self, user: NewUser) -> impl Future<Output = Result<UserTaken, AdminError>> + Send;
 }

@@ -111,6 +111,10 @@ pub struct ClusterStatus {
     /// Mirrors of a queue that says nothing of it; none where the node is of a build that does not tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_mirrors: Option<u8>,
+    /// The [stamp](crate::UserTaken::stamp) of the user that may do everything, as this broker has it; empty unless there is just
+    /// one. None from a broker that is too old to say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user_stamp: Option<String>,
 }
 
 /// A node, as its cluster sees it.

@@ -59,6 +59,14 @@ pub struct UserRemoval {
     pub delete: bool,
 }
 
+/// What `PUT /admin/v1/users` answers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UserTaken {
+    /// The status of the cluster shows it for as long as the user is as it was put. It is random, and no secret.
+    pub stamp: String,
+}
+
 /// `POST /admin/v1/users/after`: wants a part of the users.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -9,7 +9,7 @@ use ferrymq_admin_api::{
     AdminError, AdminPort, BackupRemoval, BackupRequest, BackupState, BackupView, ClusterStatus, Draining, Formation,
     NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
     TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserDeclared, UserList,
-    UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 
 #[derive(Clone, Default)]
@@ -102,6 +102,7 @@ impl AdminPort for FakeNode {
             queues: 1,
             level: 1,
             default_mirrors: None,
+            user_stamp: None,
         })
     }
 
@@ -224,10 +225,10 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn put_user(&self, user: NewUser) -> Result<(), AdminError> {
+    async fn put_user(&self, user: NewUser) -> Result<UserTaken, AdminError> {
         self.formed().await?;
         self.state().users.push(user.name);
-        Ok(())
+        Ok(UserTaken { stamp: "stamp".to_owned() })
     }
 }
 

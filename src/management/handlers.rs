@@ -4,7 +4,8 @@ use axum::{extract::State, http::StatusCode};
 use ferrymq_admin_api::{
     AdminPort, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation, NewUser, NodeRemoval,
     NodeStatus, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
+    ZoneOfNode,
 };
 
 use crate::{
@@ -141,7 +142,9 @@ pub(crate) async fn remove_user<P: AdminPort>(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(crate) async fn put_user<P: AdminPort>(State(port): State<P>, Json(user): Json<NewUser>) -> Answer<StatusCode> {
-    port.put_user(user).await?;
-    Ok(StatusCode::NO_CONTENT)
+pub(crate) async fn put_user<P: AdminPort>(
+    State(port): State<P>,
+    Json(user): Json<NewUser>,
+) -> Answer<Json<UserTaken>> {
+    Ok(Json(port.put_user(user).await?))
 }

@@ -118,7 +118,7 @@ async fn every_call_of_the_client_is_answered() {
     assert_eq!(client.topics().await.unwrap().topics.len(), 0);
 
     let user = NewUser { name: "shop".to_owned(), password: "p".to_owned(), loopback_only: false };
-    client.put_user(&user).await.unwrap();
+    assert_eq!(client.put_user(&user).await.unwrap().unwrap().stamp, "stamp");
     assert_eq!(node.users(), ["guest", "shop"]);
     let declaration = UserDeclaration {
         name: "reader".to_owned(),

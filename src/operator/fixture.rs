@@ -205,6 +205,7 @@ pub(crate) fn view(shards: Vec<ShardView>) -> ClusterStatus {
         queues: 0,
         level: 1,
         default_mirrors: None,
+        user_stamp: None,
     }
 }
 

@@ -6,7 +6,8 @@ use ferrymq_admin_api::{
     AdminError, AdminPort, Adoption, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation,
     NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase, QueueInTopic, QueueView, Reason, RecoveryRequest,
     RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView, TopicBinding, TopicDeclaration, TopicList, TopicLog,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
+    ZoneOfNode,
 };
 use ferrymq_broker::{self as broker, FormError, Node, PlacementRefusal, TopicPage, TopicRefusal};
 
@@ -101,6 +102,7 @@ impl AdminPort for Port {
             queues: view.queues,
             level: view.level,
             default_mirrors: Some(view.default_mirrors),
+            user_stamp: Some(view.user_stamp),
         })
     }
 
@@ -230,9 +232,10 @@ impl AdminPort for Port {
         self.node.remove_user(&name, &owner_uid, delete).await.map_err(users::refused)
     }
 
-    async fn put_user(&self, user: NewUser) -> Result<(), AdminError> {
+    async fn put_user(&self, user: NewUser) -> Result<UserTaken, AdminError> {
         self.formed()?;
-        self.node.put_user(user.name, user.password, user.loopback_only).await.map_err(users::refused)
+        let stamp = self.node.put_user(user.name, user.password, user.loopback_only).await.map_err(users::refused)?;
+        Ok(UserTaken { stamp })
     }
 }
 

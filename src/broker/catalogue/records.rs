@@ -98,6 +98,16 @@ pub(crate) struct UserRecord {
     pub(crate) loopback_only: bool,
 }
 
+impl UserRecord {
+    /// What tells this record from each other one, also of the same password: the beginning of its salt, which is random and
+    /// says nothing of the password. See docs/decisions/0041-brokers-say-which-default-user-they-have.md.
+    pub(crate) fn stamp(&self) -> String {
+        const CHARACTERS: usize = 12;
+        // A PHC string ends with `$salt$hash`.
+        self.password_hash.rsplit('$').nth(1).unwrap_or_default().chars().take(CHARACTERS).collect()
+    }
+}
+
 /// A topic, as it was declared last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicRecord {

@@ -157,6 +157,15 @@ impl Catalogue {
         self.users.by_name.keys().cloned().collect()
     }
 
+    /// The stamp of the user that may do everything; empty unless there is just one.
+    pub(crate) fn user_stamp(&self) -> String {
+        let mut all = self.records.users.iter().filter(|(name, _)| !self.users.by_name.contains_key(name.as_str()));
+        match (all.next(), all.next()) {
+            (Some((_, only)), None) => only.stamp(),
+            _ => String::new(),
+        }
+    }
+
     /// Whether another user than this one may do everything.
     pub(crate) fn has_more_users_than(&self, name: &str) -> bool {
         self.records.users.keys().any(|other| other != name && !self.users.by_name.contains_key(other))

@@ -35,6 +35,8 @@ pub struct ClusterView {
     pub level: u32,
     /// Mirrors of a queue that says nothing of it.
     pub default_mirrors: u8,
+    /// Which user that may do everything this node has, with which password; empty unless there is just one.
+    pub user_stamp: String,
 }
 
 /// How far a cluster is that begins with what another one had.
@@ -273,6 +275,7 @@ impl Inner {
             queues,
             level: self.level(),
             default_mirrors,
+            user_stamp: self.catalogue(Catalogue::user_stamp).map_err(|refusal| refusal.to_string())?,
         })
     }
 

@@ -411,12 +411,13 @@ impl Node {
         self.0.remove_user_of(name, owner_uid, delete).await
     }
 
-    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes.
+    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. Gives
+    /// the stamp that the view of the cluster has for as long as that stays so.
     ///
     /// # Errors
     ///
     /// [`UserRefusal::Owned`] where a declared user has that name: the one before it stays then. [`UserRefusal::Unavailable`].
-    pub async fn put_user(&self, name: String, password: String, loopback_only: bool) -> Result<(), UserRefusal> {
+    pub async fn put_user(&self, name: String, password: String, loopback_only: bool) -> Result<String, UserRefusal> {
         self.0.put_user(name, password, loopback_only).await
     }
 

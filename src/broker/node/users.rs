@@ -42,23 +42,24 @@ impl Inner {
     }
 
     /// Makes the user that may do everything, or gives it a new password. The one before it goes, and so do its sessions: whoever
-    /// was to lose his rights has none left.
+    /// was to lose his rights has none left. Gives its stamp.
     pub(super) async fn put_user(
         &self,
         name: String,
         password: String,
         loopback_only: bool,
-    ) -> Result<(), UserRefusal> {
+    ) -> Result<String, UserRefusal> {
         let hashed = self.passwords.hash(password).await;
         let password_hash = hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?;
         let user = UserRecord { password_hash, loopback_only };
+        let stamp = user.stamp();
         if let Answer::Denied(why) = self.change(Command::PutUser { name: name.clone(), user }).await? {
             return Err(why.into());
         }
         if self.catalogue(|catalogue| catalogue.has_more_users_than(&name))? {
             self.change(Command::KeepOnlyUser { name }).await?;
         }
-        Ok(())
+        Ok(stamp)
     }
 
     /// Lets the sessions of users go that go, until the node stops.

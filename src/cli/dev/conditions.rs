@@ -216,6 +216,7 @@ mod tests {
             queues: 0,
             level: 1,
             default_mirrors: None,
+            user_stamp: None,
         }
     }
 

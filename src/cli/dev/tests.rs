@@ -15,7 +15,7 @@ use ferrymq_admin_api::{
     AdminError, AdminPort, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Configuration, Draining, Formation,
     NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
     TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserDeclared, UserList,
-    UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 use ferrymq_management::{Token, serve};
 use tempfile::TempDir;
@@ -152,6 +152,7 @@ impl AdminPort for FakeNode {
             queues: 0,
             level: 1,
             default_mirrors: None,
+            user_stamp: None,
         })
     }
 
@@ -241,8 +242,8 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn put_user(&self, _: NewUser) -> Result<(), AdminError> {
-        Ok(())
+    async fn put_user(&self, _: NewUser) -> Result<UserTaken, AdminError> {
+        Ok(UserTaken { stamp: String::new() })
     }
 }
 

@@ -196,6 +196,51 @@ async fn a_cluster_that_was_recovered_unseen_is_told_its_password_again() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn brokers_that_have_another_user_than_they_were_told_are_told_again() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    // The stamp that the broker shows, how often it was told its user, and whether it is behind.
+    let broker = Arc::new(Mutex::new((String::new(), 0_usize, false)));
+    let of_broker = Arc::clone(&broker);
+    let answer = move |call: &InMemoryCall| {
+        let mut broker = of_broker.lock().unwrap();
+        match call.route {
+            routes::NODE => Some(json!(node(0, Phase::Serving, Some("c")))),
+            routes::CLUSTER => {
+                let mut view = view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]);
+                view.user_stamp = Some(broker.0.clone());
+                Some(json!(view))
+            }
+            routes::USERS_AFTER => Some(json!({"users": []})),
+            routes::USERS => {
+                broker.1 += 1;
+                let stamp = format!("stamp{}", broker.1);
+                if !broker.2 {
+                    broker.0.clone_from(&stamp);
+                }
+                Some(json!({"stamp": stamp}))
+            }
+            _ => None,
+        }
+    };
+    with_broker(&server, answer, async {
+        let told = || broker.lock().unwrap().1;
+        let before = told();
+        sleep(5 * MINUTE).await;
+        assert!(before > 0 && told() == before, "it was told {before} times, and then {} times", told());
+        // Its volume is brought back, or an operator that was paused tells what it had read.
+        broker.lock().unwrap().0 = "earlier".to_owned();
+        sleep(5 * MINUTE).await;
+        assert_eq!(told(), before + 1, "the earlier password counts, or the new one is told again and again");
+
+        *broker.lock().unwrap() = ("earlier".to_owned(), 0, true);
+        sleep(10 * MINUTE).await;
+        assert!((2..20).contains(&told()), "one that is behind was told {} times", told());
+    })
+    .await;
+}
+
 /// Brokers that an earlier try has formed say that all is well, and keep the password of then.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_that_was_just_formed_is_told_its_password_once() {

@@ -38,6 +38,9 @@ use crate::{
 /// How long a broker may take to form the cluster: it asks every member.
 const FORMING_PATIENCE: Duration = Duration::from_secs(20);
 
+/// How soon brokers are told their user again that have lost it once more, at first: one that is behind shows another for long.
+const TOLD_AGAIN: Duration = Duration::from_secs(5);
+
 /// What was done, as far as the status has to know it.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Done {
@@ -256,7 +259,8 @@ fn credentials_version(observed: &Observed, members: Option<(usize, u64)>) -> Op
 
 /// Tells the brokers the user of the Secret, where they were not told of this state of it: after the cluster was formed, as
 /// an earlier try may have done that with another password; after it was found on retained volumes, after somebody changed the
-/// Secret, and when it has other members. Whoever was let in by a `User` that went meanwhile is let in no more.
+/// Secret, when it has other members, and when they show another stamp than the one that they answered with. Whoever was let in
+/// by a `User` that went meanwhile is let in no more. See docs/decisions/0041-brokers-say-which-default-user-they-have.md.
 async fn tell_credentials(
     resource: &MessageQueue,
     own: &[u32],
@@ -264,15 +268,18 @@ async fn tell_credentials(
     context: &Context,
     done: &mut Done,
 ) {
-    let members = observed
-        .view
-        .as_ref()
-        .filter(|view| Some(view.cluster_id.as_str()) == recorded_id(resource))
-        .map(|view| (view.nodes.len(), view.nodes.iter().map(|node| node.id).max().unwrap_or_default()));
+    let view = observed.view.as_ref().filter(|view| Some(view.cluster_id.as_str()) == recorded_id(resource));
+    let members = view.map(|view| (view.nodes.len(), view.nodes.iter().map(|node| node.id).max().unwrap_or_default()));
     let Some(version) = credentials_version(observed, members) else { return };
     let told = resource.status.as_ref().and_then(|status| status.credentials_version.as_ref());
     // Where the members are not known now, the state of the Secret decides alone.
-    if told.is_some_and(|told| told.starts_with(&version)) {
+    let answered = told.and_then(|told| told.strip_prefix(version.as_str()));
+    // A broker that hears of no leader may have missed what was told.
+    let shown = view.filter(|view| view.catalogue_leader.is_some()).and_then(|view| view.user_stamp.as_deref());
+    let key = || format!("default user of {}", resource.uid().unwrap_or_default());
+    if let Some(answered) = answered
+        && (shown.is_none_or(|shown| shown == answered) || !context.overwritten.is_due(&key(), TOLD_AGAIN))
+    {
         return;
     }
     // What the Secret lacks is made up: nobody could log in with it before it is written.
@@ -284,7 +291,7 @@ async fn tell_credentials(
     for &ordinal in own {
         let Ok(Some(client)) = client(observed, ordinal) else { continue };
         let told = match client.put_user(&user(observed)).await {
-            Ok(()) => user::remove_orphans(resource, &client, context).await,
+            Ok(taken) => user::remove_orphans(resource, &client, context).await.map(|()| taken),
             // Every broker would say the same.
             Err(error) if error.refusal().is_some_and(|refusal| refusal.reason == Refusal::Owned) => {
                 done.setback = Some(name_is_declared(resource, &observed.credentials.username));
@@ -294,8 +301,12 @@ async fn tell_credentials(
             Err(error) => Err(chain(&error)),
         };
         match told {
-            Ok(()) => {
-                done.credentials_version = Some(version);
+            Ok(taken) => {
+                if answered.is_some() {
+                    context.overwritten.failed(&key());
+                }
+                let stamp = taken.map(|taken| taken.stamp).unwrap_or_default();
+                done.credentials_version = Some(format!("{version}{stamp}"));
                 return;
             }
             Err(error) => why = Some(error),

@@ -184,6 +184,7 @@ impl World {
             queues: 4,
             level: 1,
             default_mirrors: Some(cluster.default_mirrors),
+            user_stamp: None,
         })
     }
 

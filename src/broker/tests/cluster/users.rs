@@ -229,6 +229,21 @@ async fn who_logged_in_as_a_user_that_was_deleted_comes_in_as_no_other_of_its_na
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_shows_the_stamp_of_the_user_that_it_was_told_last() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let first = node.put_user("ferry".into(), "new".into(), false).await.unwrap();
+        node.declare_user(reader("a", "one")).await.unwrap();
+        assert_eq!(node.cluster().await.unwrap().user_stamp, first);
+        let second = node.put_user("ferry".into(), "new".into(), false).await.unwrap();
+        assert_ne!(first, second, "a password could be guessed by it");
+        assert_eq!(node.cluster().await.unwrap().user_stamp, second);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_may_do_everything_is_replaced_and_has_no_rights_left() {
     in_time(async {
         let cluster = Cluster::of(1).await;
