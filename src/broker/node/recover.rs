@@ -145,8 +145,15 @@ impl Inner {
         };
         // One that was started since has not heard what of its log was committed.
         let known = open.group.with_all(CatalogueMachine::new().0).await.map_err(unreadable)?.catalogue;
-        if !known.records.nodes.contains_key(&membership.node) {
+        let Some(own) = known.records.nodes.get(&membership.node) else {
             return Err(refused("this broker was not filled yet, and has nothing of its cluster; ask another one"));
+        };
+        // The catalogue would not go on with it, and says so only at the next start.
+        if own.replaced {
+            return Err(refused(
+                "this broker was removed from its cluster, which cannot go on with it; ask another one that has data. Where \
+                 there is none, bring the volumes of the others back, restore the cluster from a backup, or make it anew",
+            ));
         }
         if known.is_restoring() {
             return Err(refused("the cluster is being restored: all is in the archive still, so restore it anew"));
@@ -439,8 +446,22 @@ mod tests {
         catalogue::NodeRecord,
         data,
         identity::Membership,
-        node::{Settings, fixture::settings},
+        node::{
+            Settings,
+            fixture::{self, settings},
+        },
     };
+
+    fn record(ordinal: u32) -> NodeRecord {
+        NodeRecord {
+            ordinal,
+            uuid: format!("u-{ordinal}"),
+            zone: None,
+            version: String::new(),
+            run: 1,
+            replaced: false,
+        }
+    }
 
     /// Its data would be set aside.
     #[test]
@@ -474,6 +495,25 @@ mod tests {
         assert!(matches!(node.look_for(2, place).await, Found::Opening), "it came in the place of that one");
     }
 
+    #[tokio::test]
+    async fn a_node_that_was_removed_is_not_told_to_go_on() {
+        let node = fixture::node().await;
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        fixture::catalogue_of(&node).await;
+        let group = fixture::lead_catalogue(&node).await;
+        let nodes = (0..2).map(record).collect();
+        for command in [
+            Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() },
+            Command::SetDraining { ordinal: 0, draining: true },
+            Command::RemoveNode { ordinal: 0 },
+        ] {
+            group.propose(CatalogueMachine::encode(&command).unwrap()).await.unwrap().applied().await.unwrap();
+        }
+        let told = node.recover(false).await;
+        assert!(matches!(&told, Err(PlacementRefusal::Refused(why)) if why.contains("was removed")), "{told:?}");
+        assert!(node.identity().next.is_none());
+    }
+
     #[test]
     fn a_cluster_that_went_on_is_later_than_before_and_none_that_went_on_by_itself_is_the_same() {
         let called = |cluster_id: &str| Membership { cluster_id: cluster_id.to_owned(), node: 1, peers: Vec::new() };
@@ -491,15 +531,7 @@ mod tests {
     #[test]
     fn it_is_said_which_queues_lack_something_and_which_have_all() {
         let mut catalogue = Catalogue::default();
-        let node = |ordinal| NodeRecord {
-            ordinal,
-            uuid: format!("u-{ordinal}"),
-            zone: None,
-            version: String::new(),
-            run: 1,
-            replaced: false,
-        };
-        let (cluster_id, nodes) = ("c".to_owned(), (0..3).map(node).collect());
+        let (cluster_id, nodes) = ("c".to_owned(), (0..3).map(record).collect());
         catalogue.apply(Command::Form { cluster_id, default_mirrors: 3, nodes, users: Vec::new() });
         for (name, mirrors) in [("three", 3), ("two", 2), ("one", 1)] {
             // The first shard for so many is on the first nodes.
