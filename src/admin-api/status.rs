@@ -39,6 +39,10 @@ pub struct NodeStatus {
     /// it does not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub formed: Option<bool>,
+    /// How many brokers have begun a catalogue in which the cluster is not formed yet. Only its leader says so, and only while
+    /// all of them follow it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub begun_by: Option<u32>,
     /// The version that runs.
     pub version: String,
     /// How full the disk is that its data is on, where that can be told.

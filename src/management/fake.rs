@@ -79,6 +79,7 @@ impl AdminPort for FakeNode {
             cluster_id: serving.then(|| "c".to_owned()),
             node_id: serving.then_some(1),
             formed: serving.then_some(true),
+            begun_by: None,
             version: "0.1.0".to_owned(),
             disk: None,
             certificates: Vec::new(),

@@ -50,6 +50,7 @@ impl AdminPort for Port {
             cluster_id,
             node_id,
             formed: self.node.was_formed(),
+            begun_by: self.node.begun_by(),
             version: crate::VERSION.to_owned(),
             disk: disk::used(&self.directory),
             certificates: self.certificates.views(),
@@ -129,7 +130,7 @@ impl AdminPort for Port {
         self.node.form(formation).await.map_err(|error| {
             let reason = match &error {
                 FormError::OtherCluster { .. } => Reason::AlreadyFormed,
-                FormError::Member { .. } => Reason::MemberMismatch,
+                FormError::Member { .. } | FormError::BegunOtherwise => Reason::MemberMismatch,
                 FormError::Restore(_) | FormError::NoSource => Reason::NotRestored,
                 FormError::Identity(_) | FormError::NotYet(_) => Reason::Unavailable,
             };

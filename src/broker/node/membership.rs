@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::{Inner, OUTGROWN, receive::ANOTHER_VOLUME};
 use crate::{
     archiving::{Found, RestoreTarget, SourceError},
-    catalogue::{Answer, CatalogueMachine, Command, NodeRecord, RestoredFormation, UserRecord},
+    catalogue::{Answer, CatalogueMachine, Command, NUMBERS_LEFT_OUT, NodeRecord, RestoredFormation, UserRecord},
     identity::{IdentityError, Membership},
     link::{self, Call, Connecting, Reply, decode, encode},
     majority::is_majority,
@@ -103,6 +103,12 @@ pub enum FormError {
         /// Why not.
         reason: String,
     },
+    /// This node has a number from an earlier try that does not do for this cluster.
+    #[error(
+        "this broker got its number for a cluster that was begun with another restoreFrom, or with none: make the cluster \
+         again as it was begun, or on empty volumes"
+    )]
+    BegunOtherwise,
     /// What it is to begin with cannot be read.
     #[error("the cluster cannot be restored: {0}")]
     Restore(Arc<SourceError>),
@@ -137,7 +143,7 @@ impl Inner {
             Some(order) => Some(self.find_source(order)?),
             None => None,
         };
-        let first_node = self.first_number(&nodes, found.as_ref());
+        let first_node = self.first_number(&nodes, found.as_ref().map(|found| found.first_node))?;
         let peers: Vec<(u64, u32)> = (first_node..).zip(nodes.iter().map(|node| node.ordinal)).collect();
         self.adopt_majority(&formation.cluster_id, &nodes, &peers).await?;
         let open = self.catalogue.get().ok_or_else(|| FormError::NotYet("this node is none of the members".into()))?;
@@ -168,6 +174,16 @@ impl Inner {
         let formation =
             RestoredFormation { cluster_id, default_mirrors, first_node, nodes, users, saved: Vec::new(), restoration };
         self.form_restored(Box::new(formation), saved, open.group.most_command_bytes()).await
+    }
+
+    /// See [`Node::begun_by`](super::Node::begun_by).
+    pub(super) fn begun_by(&self) -> Option<u32> {
+        let group = &self.catalogue.get()?.group;
+        let view = group.view();
+        // What is not applied yet may form the cluster.
+        let knows_all = view.leadership.leading && view.applied >= group.last_entry().1;
+        let is_unformed = matches!(self.catalogue(|catalogue| catalogue.is_formed()), Ok(false));
+        u32::try_from(view.voters.len()).ok().filter(|_| knows_all && is_unformed && view.in_sync == view.voters)
     }
 
     /// Forms the cluster with this catalogue of another one, by commands of at most so many bytes. By one where that can be: earlier
@@ -207,11 +223,19 @@ impl Inner {
     }
 
     /// The number of the first node: one that no node had of whose messages some come back. Where this node has a number
-    /// already, by an earlier try, the others get those that go with it.
-    fn first_number(&self, nodes: &[FirstNode], found: Option<&Found>) -> u64 {
+    /// already, by an earlier try, the others get those that go with it, unless these do not fit what is formed now.
+    /// `restored` is the number that a restore would begin with now.
+    fn first_number(&self, nodes: &[FirstNode], restored: Option<u64>) -> Result<u64, FormError> {
         let own = nodes.iter().position(|node| node.ordinal == self.settings.ordinal);
-        let before = own.and_then(|place| self.id().checked_sub(place as u64));
-        before.filter(|first| *first > 0).unwrap_or_else(|| found.map_or(1, |found| found.first_node))
+        let before = own.and_then(|place| self.id().checked_sub(place as u64)).filter(|first| *first > 0);
+        match (before, restored) {
+            (None, _) => Ok(restored.unwrap_or(1)),
+            // A catalogue that begins empty numbers its nodes from 1, and would know no others.
+            (Some(1), None) => Ok(1),
+            // The archive may have got some more nodes since that try.
+            (Some(first), Some(now)) if now.saturating_sub(first) < NUMBERS_LEFT_OUT / 2 => Ok(first),
+            (Some(_), _) => Err(FormError::BegunOtherwise),
+        }
     }
 
     /// Gives the members their places. A minority may be out of reach, or have lost its data since: it comes in by itself,
@@ -411,5 +435,57 @@ impl Inner {
         self.set_membership(Membership { cluster_id, node, peers }).await.map_err(|error| error.to_string())?;
         self.open_catalogue().await.map_err(|error| error.to_string())?;
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::fixture::{catalogue_of, lead_catalogue, node};
+
+    /// A node that has its place under this number, and an empty cluster of it alone.
+    async fn placed_as(number: u64) -> (Arc<Inner>, Formation) {
+        let node = node().await;
+        let membership = Membership { cluster_id: "test".into(), node: number, peers: vec![(number, 0)] };
+        node.set_membership(membership).await.unwrap();
+        catalogue_of(&node).await;
+        let nodes = vec![FirstNode { ordinal: 0, uuid: node.identity().uuid, zone: None }];
+        (node, Formation { cluster_id: "test".into(), nodes, default_mirrors: 1, users: Vec::new(), restore: None })
+    }
+
+    #[tokio::test]
+    async fn the_leader_of_a_catalogue_says_that_it_is_only_begun_until_the_cluster_is_formed() {
+        let (node, formation) = placed_as(1).await;
+        assert_eq!(node.begun_by(), None);
+        lead_catalogue(&node).await;
+        let told = async {
+            while node.begun_by() != Some(1) {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), told).await.unwrap();
+        node.form(formation).await.unwrap();
+        assert_eq!(node.begun_by(), None);
+    }
+
+    #[tokio::test]
+    async fn no_empty_cluster_is_formed_of_nodes_that_have_the_numbers_of_a_restore() {
+        let (node, formation) = placed_as(1001).await;
+        let refused = node.form(formation).await.unwrap_err().to_string();
+        assert!(refused.contains("restoreFrom"), "{refused}");
+    }
+
+    /// Shards would take what they send for what those nodes had sent already.
+    #[tokio::test]
+    async fn nothing_is_restored_under_numbers_that_archived_nodes_may_have_had() {
+        let restored = 4 + NUMBERS_LEFT_OUT;
+        let (node, formation) = placed_as(1).await;
+        assert!(node.first_number(&formation.nodes, Some(restored)).is_err(), "it was placed for an empty cluster");
+
+        let (node, formation) = placed_as(restored).await;
+        let first = |now| node.first_number(&formation.nodes, Some(now)).ok();
+        assert_eq!(first(restored), Some(restored));
+        assert_eq!(first(restored + 2), Some(restored), "two nodes came into the archived cluster since");
+        assert_eq!(first(restored + 3 + NUMBERS_LEFT_OUT), None, "the archived cluster was restored from the same");
     }
 }

@@ -226,6 +226,13 @@ impl Node {
         if formed { Some(true) } else { is_pristine().then_some(false) }
     }
 
+    /// How many nodes have begun a catalogue in which the cluster is not formed yet. None unless it leads that, and all of them
+    /// follow it: no other one can have formed the cluster then, and none has lost its data.
+    #[must_use]
+    pub fn begun_by(&self) -> Option<u32> {
+        self.0.begun_by()
+    }
+
     /// Where it is in its life, and why, as a sentence.
     #[must_use]
     pub fn phase(&self) -> (Phase, String) {

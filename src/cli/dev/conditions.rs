@@ -185,6 +185,7 @@ mod tests {
             cluster_id: Some("c".to_owned()),
             node_id: Some(1),
             formed: Some(true),
+            begun_by: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

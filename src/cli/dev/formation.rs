@@ -129,6 +129,7 @@ mod tests {
             cluster_id: None,
             node_id: None,
             formed: None,
+            begun_by: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

@@ -50,7 +50,9 @@ pub(crate) fn decide(
     let all_answer = cluster.replicas > 0 && missing.is_empty();
     let all_unformed = all_answer && brokers.values().all(is_unformed);
     match (recorded, found) {
-        (None, Some(id)) if cluster.restore.is_some() && !brokers.values().all(is_empty) => {
+        (None, Some(id))
+            if cluster.restore.is_some() && !brokers.values().all(is_empty) && begun_by(brokers).is_none() =>
+        {
             Forming::Foreign(occupied(cluster, id))
         }
         (None, Some(_)) if cluster.restore.is_some() && !missing.is_empty() => wait(cluster, &missing),
@@ -123,11 +125,28 @@ fn go_on(
     if all_answer && brokers.values().all(is_empty) {
         return Forming::Record(first(cluster, brokers, &recorded.cluster_id));
     }
+    if let Some(begun_by) = begun_by(brokers) {
+        // Those that vote in the catalogue are the members. An empty one would get the number of one that has voted.
+        let has_place = |ordinal: u32| brokers.get(&ordinal).is_some_and(|node| node.cluster_id.is_some());
+        if begun_by == cluster.replicas && (0..begun_by).all(has_place) {
+            return Forming::Record(first(cluster, brokers, &recorded.cluster_id));
+        }
+        return Forming::Wait(format!(
+            "the volumes hold cluster {}, which {begun_by} brokers have begun and not formed; it is formed when replicas is \
+             {begun_by}, and all of them answer",
+            recorded.cluster_id
+        ));
+    }
     Forming::Wait(format!(
         "the volumes hold cluster {}, whose brokers look for a majority of each other; where it does not come, volumes are \
          missing: bring them back, or see what `ferrymq ctl recover` says on one that is there",
         recorded.cluster_id
     ))
+}
+
+/// How many brokers have begun a catalogue, where its leader says that the cluster is not formed in it.
+fn begun_by(brokers: &BTreeMap<u32, NodeStatus>) -> Option<u32> {
+    brokers.values().find_map(|node| node.begun_by)
 }
 
 /// Written down, not known to be done, and every broker is empty.
@@ -425,6 +444,26 @@ mod tests {
         let Forming::Record(record) = decide(&three(), Some(&found), &brokers, "new") else { panic!("no record") };
         assert_eq!((record.cluster_id.as_str(), record.members.len()), ("begun", 3));
         assert_eq!(decide(&three(), Some(&record), &brokers, "new"), Forming::Form(record));
+    }
+
+    #[test]
+    fn a_catalogue_that_was_only_begun_is_formed_by_those_who_began_it_and_by_no_others() {
+        let restores =
+            "{storage: {size: 1Gi}, restoreFrom: {destination: {volumeClaim: {name: a}}, cluster: shop/orders}}";
+        for wanted in [three(), cluster(restores)] {
+            let mut brokers: BTreeMap<u32, NodeStatus> =
+                (0..3).map(|ordinal| (ordinal, node(ordinal, Phase::Starting, Some("begun")))).collect();
+            brokers.insert(1, NodeStatus { begun_by: Some(3), ..node(1, Phase::Starting, Some("begun")) });
+            let Forming::Adopt(found) = decide(&wanted, None, &brokers, "new") else { panic!("not found") };
+            let Forming::Record(record) = decide(&wanted, Some(&found), &brokers, "new") else { panic!("no record") };
+            assert_eq!((record.cluster_id.as_str(), record.members.len()), ("begun", 3));
+            assert_eq!(decide(&wanted, Some(&record), &brokers, "new"), Forming::Form(record));
+
+            let one = cluster("{replicas: 1, storage: {size: 1Gi}}");
+            assert!(matches!(decide(&one, Some(&found), &brokers, "new"), Forming::Wait(_)));
+            brokers.insert(2, node(2, Phase::Unformed, None));
+            assert!(matches!(decide(&wanted, Some(&found), &brokers, "new"), Forming::Wait(_)));
+        }
     }
 
     #[test]

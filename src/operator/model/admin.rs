@@ -115,6 +115,7 @@ impl World {
             cluster_id: place.filter(|_| !is_blind_to_cluster).map(|(id, _)| id.clone()),
             node_id: place.map(|(_, node)| *node),
             formed: place.map(|_| disk.formed),
+            begun_by: None,
             version: asked.version.clone(),
             disk: None,
             certificates: Vec::new(),
