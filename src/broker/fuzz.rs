@@ -168,16 +168,8 @@ pub fn said_by_nodes() -> Vec<Vec<u8>> {
 /// Panics where that cannot be saved and restored, or is another one then.
 pub fn catalogue<'a>(commands: impl IntoIterator<Item = &'a [u8]>) {
     let (mut machine, _) = CatalogueMachine::new();
-    let node = |ordinal: u32| NodeRecord {
-        ordinal,
-        uuid: ordinal.to_string(),
-        zone: None,
-        version: String::new(),
-        run: 1,
-        replaced: false,
-    };
     let (cluster_id, users) = ("ships".to_owned(), Vec::new());
-    let form = Command::Form { cluster_id, default_mirrors: 3, nodes: (0..3).map(node).collect(), users };
+    let form = Command::Form { cluster_id, default_mirrors: 3, nodes: (0..3).map(NodeRecord::at).collect(), users };
     machine.catalogue.apply(form);
     for (index, command) in (1..).zip(commands) {
         let at = Applied { index, term: 1, time: 0 };

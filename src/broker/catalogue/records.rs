@@ -21,6 +21,14 @@ pub(crate) struct NodeRecord {
     pub(crate) replaced: bool,
 }
 
+#[cfg(any(test, feature = "fuzz"))]
+impl NodeRecord {
+    /// A node at this place, in no zone, that has started once.
+    pub(crate) fn at(ordinal: u32) -> Self {
+        Self { ordinal, uuid: ordinal.to_string(), zone: None, version: String::new(), run: 1, replaced: false }
+    }
+}
+
 /// A shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ShardRecord {

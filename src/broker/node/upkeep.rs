@@ -445,19 +445,11 @@ mod tests {
     async fn a_node_links_to_a_voter_that_only_the_log_of_its_catalogue_tells_of() {
         let node = node().await;
         node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: vec![(1, 0)] }).await.unwrap();
-        let record = |ordinal: u32| NodeRecord {
-            ordinal,
-            uuid: ordinal.to_string(),
-            zone: None,
-            version: String::new(),
-            run: 1,
-            replaced: false,
-        };
         let entry = |command: Command| LogEntry { term: 1, time: 1, command: CatalogueMachine::encode(&command).ok() };
-        let form =
-            Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes: vec![record(0)], users: Vec::new() };
+        let nodes = vec![NodeRecord::at(0)];
+        let form = Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() };
         let mut entries = vec![LogEntry { term: 0, time: 0, command: None }, entry(form)];
-        entries.extend((1..=3).map(|ordinal| entry(Command::AddNode(record(ordinal)))));
+        entries.extend((1..=3).map(|ordinal| entry(Command::AddNode(NodeRecord::at(ordinal)))));
         let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
         let (store, timing) = (node.store.clone(), node.settings.timing);
         let before = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
