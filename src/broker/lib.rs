@@ -21,7 +21,6 @@
 //! | `archiving/` | what a node writes into its cluster's archive, and reads from another's |
 //! | `link/` | how nodes talk to each other |
 //! | `identity.rs` | who a node is |
-//! | `majority.rs` | how many are a majority |
 //! | `counters.rs` | what is counted as messages pass |
 //! | `data/` | its data directory: opened, looked at, and set aside where it is damaged |
 //! | `fuzz.rs` | any bytes as what other nodes say and what is kept, for `cargo xtask fuzz` |
@@ -39,7 +38,6 @@ pub mod fuzz;
 mod gateway;
 mod identity;
 mod link;
-mod majority;
 mod node;
 mod refusal;
 mod rights;
@@ -52,6 +50,7 @@ pub use archiving::{
 };
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
 pub use ferrymq_replication::Timing;
+use ferrymq_replication::majority;
 pub use identity::IdentityError;
 pub use link::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 #[cfg(feature = "simulation")]

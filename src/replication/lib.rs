@@ -29,6 +29,7 @@
 //! | `verify.rs` | [`verify_snapshots`]: looks at snapshots offline |
 //! | `network.rs` | [`Transport`], and the messages between replicas |
 //! | `election.rs`, `runtime.rs` | the time that an election is left on slow disks; openraft's runtime, which allows for that |
+//! | `majority.rs` | how many are a majority |
 //! | `clock.rs` | [`Clock`]: the time that commands are stamped with |
 //! | `codec.rs` | entries, votes and messages as bytes: our own, versioned |
 //! | `disk_reader.rs` | [`DiskReader`]: threads that read much of the disk |
@@ -57,6 +58,7 @@ mod left;
 mod log;
 mod log_index;
 mod machine;
+pub mod majority;
 mod network;
 mod outgoing;
 mod page_file;

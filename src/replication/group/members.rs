@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     machine::{Machine, lock},
+    majority::is_majority,
     types::{GroupId, NodeId, Types},
 };
 
@@ -137,7 +138,7 @@ impl<M: Machine> Group<M> {
                 let then = in_sync(voters);
                 if since.elapsed() >= self.away
                     && !new.iter().any(|node| is_there(node) && !is_filled(node))
-                    && then > voters.len() / 2
+                    && is_majority(then, voters.len())
                     && sides.iter().all(|side| in_sync(side) < then)
                 {
                     return Ok(());
@@ -153,7 +154,7 @@ impl<M: Machine> Group<M> {
     /// Once voters are in the log, nothing is committed without a majority of them, not even that they go again.
     fn hears_majority_of(&self, now: &RaftMetrics<Types>, voters: &BTreeSet<NodeId>) -> bool {
         let there = voters.iter().filter(|node| **node == self.node || was_heard(now, **node, HEARD_WITHIN));
-        there.count() > voters.len() / 2
+        is_majority(there.count(), voters.len())
     }
 
     fn reconfigure_error(&self, error: impl std::fmt::Display) -> ReconfigureError {

@@ -10,6 +10,7 @@ use openraft::{
 use super::Group;
 use crate::{
     machine::{Machine, lock},
+    majority::is_majority,
     types::{NodeId, Types},
 };
 
@@ -65,7 +66,7 @@ impl GroupView {
     /// On the leader: a majority is in sync, on each side.
     #[must_use]
     pub fn is_majority_in_sync(&self) -> bool {
-        self.sides.iter().all(|side| side.intersection(&self.in_sync).count() > side.len() / 2)
+        self.sides.iter().all(|side| is_majority(side.intersection(&self.in_sync).count(), side.len()))
     }
 }
 
@@ -87,7 +88,7 @@ impl<M: Machine> Group<M> {
         }
         let is_there = |node: NodeId| node == self.node || was_heard(&metrics, node, within);
         let sides = metrics.membership_config.membership().get_joint_config();
-        Some(sides.iter().all(|side| side.iter().filter(|node| is_there(**node)).count() > side.len() / 2))
+        Some(sides.iter().all(|side| is_majority(side.iter().filter(|node| is_there(**node)).count(), side.len())))
     }
 
     /// What this replica knows of its group. The members are those that its log names last, committed or not.
