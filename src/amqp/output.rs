@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, io::IoSlice};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use ferrymq_core::is_mostly_empty;
 
 use crate::codec::{self, FRAME_END, Method, OVERHEAD_BYTES};
 
@@ -45,7 +46,7 @@ impl Fill {
         self.lately = (self.lately / 2).max(self.now);
         self.most = self.most.max(self.now);
         self.now = 0;
-        self.most > (self.lately * 8).max(SMALL_BYTES)
+        self.most > SMALL_BYTES && is_mostly_empty(self.lately, self.most)
     }
 }
 
@@ -113,7 +114,7 @@ impl Output {
     pub(crate) fn written(&mut self, count: usize) {
         self.peak = self.peak.max(self.len());
         self.advance(count);
-        if self.peak > KEPT_BYTES && self.len() <= self.peak / 8 {
+        if self.peak > KEPT_BYTES && is_mostly_empty(self.len(), self.peak) {
             self.renew();
         }
     }
