@@ -214,6 +214,12 @@ impl Handout {
         queue.len().saturating_sub(self.holdings.len() as u64)
     }
 
+    /// Whether there is room for far more than is held.
+    #[must_use]
+    pub fn has_spare_room(&self) -> bool {
+        self.holdings.has_spare_room()
+    }
+
     /// Lets go of the room for what was held once.
     pub fn shrink(&mut self) {
         self.holdings.shrink();

@@ -86,6 +86,12 @@ impl Holdings {
         was_there
     }
 
+    /// Whether there is room to let go of.
+    pub(crate) fn has_spare_room(&self) -> bool {
+        is_mostly_empty(self.holders.len(), self.holders.capacity())
+            || is_mostly_empty(self.own.len(), self.own.capacity())
+    }
+
     /// Lets go of the room of tables that are mostly empty.
     pub(crate) fn shrink(&mut self) {
         if is_mostly_empty(self.holders.len(), self.holders.capacity()) {

@@ -20,6 +20,9 @@ const FEW: usize = 16;
 pub(super) struct Holds {
     queues: HashMap<QueueId, Held>,
     sessions: HashMap<u64, Taken>,
+    /// Those of both that had room to spare when something was settled, since the last [`Self::shrink`].
+    roomy_queues: BTreeSet<QueueId>,
+    roomy_sessions: BTreeSet<u64>,
 }
 
 /// What a session was handed: what it holds is among it.
@@ -38,6 +41,10 @@ impl Taken {
             self.keep_only(is_held);
         }
         self.messages.push(message);
+    }
+
+    fn has_spare_room(&self) -> bool {
+        is_mostly_empty(self.messages.len().saturating_sub(self.settled), self.messages.capacity())
     }
 
     fn keep_only(&mut self, is_held: impl Fn(QueueId, u64) -> bool) {
@@ -80,6 +87,10 @@ impl Held {
         Self { shard, messages: HashMap::new() }
     }
 
+    fn has_spare_room(&self) -> bool {
+        is_mostly_empty(self.messages.len(), self.messages.capacity())
+    }
+
     fn has(&self, session: u64, message: u64) -> bool {
         self.messages.get(&message).is_some_and(|hold| hold.session == session)
     }
@@ -95,7 +106,7 @@ impl Holds {
         consumer: u64,
         session: u64,
     ) {
-        let Self { queues, sessions } = self;
+        let Self { queues, sessions, .. } = self;
         let held = queues.entry(queue).or_insert_with(|| Held::of(shard));
         // Shards have rising numbers: the lower one is lost, with all that was held of it.
         match shard.cmp(&held.shard) {
@@ -138,7 +149,9 @@ impl Holds {
             if !messages.is_empty() {
                 left.push((held.shard, queue, messages.into_iter().collect()));
             }
-            self.forget_empty(queue);
+            if held.messages.is_empty() {
+                self.queues.remove(&queue);
+            }
         }
         left
     }
@@ -169,23 +182,30 @@ impl Holds {
                 held.messages.remove(message);
             }
         }
+        if held.messages.is_empty() {
+            self.queues.remove(&queue);
+        } else if held.has_spare_room() {
+            self.roomy_queues.insert(queue);
+        }
         if let Some(taken) = self.sessions.get_mut(&session) {
             taken.settled += messages.len();
+            if taken.has_spare_room() {
+                self.roomy_sessions.insert(session);
+            }
         }
-        self.forget_empty(queue);
     }
 
-    /// Lets go of the room of tables and lists that are mostly empty: a session may never be handed another message.
+    /// Lets go of the room that settling has left, where it is not in use again: a session may never be handed another message.
     pub(super) fn shrink(&mut self) {
-        let Self { queues, sessions } = self;
-        for held in queues.values_mut() {
-            if is_mostly_empty(held.messages.len(), held.messages.capacity()) {
+        let Self { queues, sessions, roomy_queues, roomy_sessions } = self;
+        for queue in std::mem::take(roomy_queues) {
+            if let Some(held) = queues.get_mut(&queue).filter(|held| held.has_spare_room()) {
                 held.messages.shrink_to_fit();
             }
         }
-        for (session, taken) in sessions {
-            if is_mostly_empty(taken.messages.len().saturating_sub(taken.settled), taken.messages.capacity()) {
-                taken.keep_only(|queue, message| queues.get(&queue).is_some_and(|held| held.has(*session, message)));
+        for session in std::mem::take(roomy_sessions) {
+            if let Some(taken) = sessions.get_mut(&session).filter(|taken| taken.has_spare_room()) {
+                taken.keep_only(|queue, message| queues.get(&queue).is_some_and(|held| held.has(session, message)));
             }
         }
     }
@@ -249,12 +269,6 @@ impl Holds {
             all.extend(by_consumer.into_iter().map(|(consumer, claimed)| (queue.get(), consumer, claimed)));
         }
         all
-    }
-
-    fn forget_empty(&mut self, queue: QueueId) {
-        if self.queues.get(&queue).is_some_and(|held| held.messages.is_empty()) {
-            self.queues.remove(&queue);
-        }
     }
 }
 
@@ -361,15 +375,27 @@ mod tests {
     }
 
     #[test]
+    fn a_queue_of_which_all_is_settled_is_forgotten_and_not_noted() {
+        let (mut holds, all) = (Holds::default(), (1..=100).collect::<Vec<u64>>());
+        holds.hold((1, QUEUE), all.iter().copied().map(holding), 1, 1);
+        holds.settling(QUEUE, &all, Settlement::Accept);
+        holds.release(QUEUE, &all);
+        assert!(holds.queues.is_empty() && holds.roomy_queues.is_empty());
+    }
+
+    #[test]
     fn no_room_is_kept_for_what_a_session_has_settled() {
         let mut holds = Holds::default();
         holds.hold((1, QUEUE), (1..=10_000).map(holding), 1, 1);
+        holds.hold((1, QueueId::MAX), once(holding(1)), 2, 2);
         for message in 2..=10_000 {
             holds.settling(QUEUE, &[message], Settlement::Accept);
             holds.release(QUEUE, &[message]);
         }
         assert!(holds.queues[&QUEUE].messages.capacity() > 1000, "the next batch finds its room");
+        assert_eq!((holds.roomy_queues.len(), holds.roomy_sessions.len()), (1, 1), "the idle ones are not looked at");
         holds.shrink();
+        assert!(holds.roomy_queues.is_empty() && holds.roomy_sessions.is_empty());
         assert!(holds.queues[&QUEUE].messages.capacity() < 100);
         assert!(holds.sessions[&1].messages.capacity() < 200);
         assert_eq!(holds.end_session(1), [(1, QUEUE, vec![1])]);

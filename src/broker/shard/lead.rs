@@ -50,6 +50,8 @@ pub(super) struct Lead {
     pub(super) deserted: BTreeSet<QueueId>,
     /// Queues that a consumer has left since it was looked whether it was their last.
     pub(super) left: BTreeSet<QueueId>,
+    /// Queues that had room to spare when something of them was let go of, since the last [`Self::shrink`].
+    pub(super) roomy: BTreeSet<QueueId>,
 }
 
 impl Lead {
@@ -70,6 +72,7 @@ impl Lead {
             closing: HashMap::new(),
             deserted: BTreeSet::new(),
             left: BTreeSet::new(),
+            roomy: BTreeSet::new(),
         }
     }
 
@@ -135,13 +138,12 @@ impl Lead {
             let queue = match *effect {
                 Effect::Enqueued { queue, .. } => queue,
                 Effect::Removed { queue, first, count } => {
-                    if let Some(handout) = self.handouts.get_mut(&queue) {
-                        (first..first + u64::from(count)).for_each(|message| handout.removed(message));
-                    }
+                    let messages = first..first + u64::from(count);
+                    self.let_go(queue, |handout| messages.for_each(|message| handout.removed(message)));
                     queue
                 }
                 Effect::Returned { queue, holding, node } => {
-                    let let_go = self.handouts.get_mut(&queue).is_some_and(|handout| handout.returned(holding, node));
+                    let let_go = self.let_go(queue, |handout| handout.returned(holding, node)).unwrap_or(false);
                     // Somebody else holds it by now.
                     if !let_go {
                         continue;
@@ -153,8 +155,8 @@ impl Lead {
                     if ferrymq_replication::simulation::Flaw::PurgeKeepsCredit.is_set() {
                         continue;
                     }
-                    if let (Some(handout), Some(stored)) = (self.handouts.get_mut(&queue), machine.queue(queue)) {
-                        handout.purged(stored, upto);
+                    if let Some(stored) = machine.queue(queue) {
+                        self.let_go(queue, |handout| handout.purged(stored, upto));
                     }
                     queue
                 }
@@ -186,6 +188,25 @@ impl Lead {
         touched.sort_unstable();
         touched.dedup();
         touched
+    }
+
+    /// Has the hand-outs of a queue, where it has any, let go of messages. Notes where that leaves room to spare.
+    fn let_go<T>(&mut self, queue: QueueId, change: impl FnOnce(&mut Handout) -> T) -> Option<T> {
+        let handout = self.handouts.get_mut(&queue)?;
+        let outcome = change(handout);
+        if handout.has_spare_room() {
+            self.roomy.insert(queue);
+        }
+        Some(outcome)
+    }
+
+    /// Lets go of the room that was noted, where it is not in use again.
+    pub(super) fn shrink(&mut self) {
+        for queue in std::mem::take(&mut self.roomy) {
+            if let Some(handout) = self.handouts.get_mut(&queue) {
+                handout.shrink();
+            }
+        }
     }
 
     /// A node is to tell anew what its consumers hold: what was sent to it until now may not have come.

@@ -242,7 +242,7 @@ impl ShardState {
     /// Lets go of the room for what was held once, where this replica leads.
     pub(crate) fn shrink(&mut self) {
         if let Some(lead) = self.lead.as_mut() {
-            lead.handouts.values_mut().for_each(Handout::shrink);
+            lead.shrink();
         }
     }
 

@@ -585,3 +585,15 @@ fn a_consumer_has_a_queue_for_itself_that_an_earlier_one_of_its_node_had() {
     apply(&mut state, 2, |commands| commands.enqueue(QUEUE, &message(1)));
     assert_eq!(*told.delivered.lock().unwrap(), [(2, 1, false)]);
 }
+
+#[test]
+fn a_leader_looks_for_spare_room_only_where_much_was_settled() {
+    let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1); 60]]);
+    assert!((1..=60).all(|consumer| state.get(ConsumerKey { node: 2, consumer }, QUEUE.get(), false).is_some()));
+    apply(&mut state, 2, |commands| commands.accept(QUEUE, &[1]));
+    assert!(state.lead.as_ref().unwrap().roomy.is_empty());
+    apply(&mut state, 3, |commands| commands.accept(QUEUE, &(2..60).collect::<Vec<u64>>()));
+    assert!(state.lead.as_ref().unwrap().handouts[&QUEUE].has_spare_room());
+    state.shrink();
+    assert!(state.lead.is_some_and(|lead| lead.roomy.is_empty() && !lead.handouts[&QUEUE].has_spare_room()));
+}
