@@ -267,8 +267,10 @@ impl Inner {
         }
         let mut counts: BTreeMap<u64, QueueCounts> = BTreeMap::new();
         for (shard, queues) in by_shard {
-            let counted = self.replica(shard).and_then(|replica| replica.group.machine().count(&queues));
-            counts.extend(queues.into_iter().zip(counted.unwrap_or_default()));
+            let Some(replica) = self.replica(shard) else { continue };
+            let state = replica.group.machine();
+            // One by one: a queue of which it is open whether it stays takes no others along.
+            counts.extend(queues.into_iter().filter_map(|queue| Some((queue, state.count(&[queue])?.pop()?))));
         }
         // One whose shard has just got another leader is left to that.
         let counted = found.into_iter().filter_map(|(_, queue, named)| {
@@ -306,5 +308,33 @@ impl Inner {
             (named, wanted.count() as u64)
         });
         found.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        catalogue::Command,
+        node::{Only, fixture::leader},
+    };
+
+    #[tokio::test]
+    async fn a_queue_that_may_go_hides_no_other_one_of_its_shard() {
+        let (node, queue, _) = leader().await;
+        // The last one is in the same of the twelve shards.
+        for number in 1..=12 {
+            node.catalogue.get().unwrap().group.machine().catalogue.apply(Command::DeclareQueue {
+                virtual_host: "/".into(),
+                name: format!("q{number}"),
+                durable: true,
+                auto_delete: false,
+                exclusive: None,
+                mirrors: None,
+            });
+        }
+        let only = Only { if_unused: false, if_empty: true };
+        assert!(node.replica(queue.shard).unwrap().group.machine().close(queue.id, only).is_some());
+        let names: Vec<String> = node.objects("q", 100).queues.into_iter().map(|queue| queue.name).collect();
+        assert_eq!(names, ["q12"]);
     }
 }

@@ -15,7 +15,7 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::NodeId;
 
-use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt};
+use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt, missed::Missed};
 
 /// Entries that are read ahead of a queue's consumers, at most.
 const READ_AHEAD_ENTRIES: usize = 16;
@@ -31,6 +31,8 @@ pub(super) struct Lead {
     /// Nodes that were out of reach or given up then, and have not told since: they may have consumers all the same. Whether that
     /// was so when it was looked last.
     pub(super) unheard: BTreeMap<NodeId, bool>,
+    /// Consumers of nodes that are gone, and may only be cut off.
+    pub(super) missed: Missed,
     /// Nobody is awaited any more: messages are handed out.
     pub(super) has_begun: bool,
     /// No majority has answered for a while, and another one may lead: nothing is handed out.
@@ -62,6 +64,7 @@ impl Lead {
             awaited,
             telling: BTreeMap::new(),
             unheard: BTreeMap::new(),
+            missed: Missed::default(),
             has_begun: false,
             is_paused: false,
             nodes: BTreeSet::new(),
@@ -96,16 +99,20 @@ impl Lead {
         outlet.deserted(shard, self.term, queue);
     }
 
-    /// Looks which of the queues that a consumer has left go with it. Not before all nodes have told who consumes there, or
-    /// count as having nobody.
-    pub(super) fn desert_left(&mut self, shard: u32, machine: &ShardMachine, outlet: &dyn Outlet) {
-        if !self.awaited.is_empty() || !self.unheard.is_empty() {
-            return;
+    /// A consumer has left a queue, which goes if that was its last. That stays open until all nodes that may have another one
+    /// have told who consumes there, or count as having nobody.
+    pub(super) fn leave(&mut self, shard: u32, queue: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
+        if !self.awaited.is_empty() || !self.unheard.is_empty() || self.missed.may_consume(queue) {
+            self.left.insert(queue);
+        } else if self.is_to_go(queue, machine) {
+            self.desert(shard, queue, outlet);
         }
+    }
+
+    /// Looks which of the queues that a consumer has left go with it by now.
+    pub(super) fn desert_left(&mut self, shard: u32, machine: &ShardMachine, outlet: &dyn Outlet) {
         for queue in std::mem::take(&mut self.left) {
-            if self.is_to_go(queue, machine) {
-                self.desert(shard, queue, outlet);
-            }
+            self.leave(shard, queue, machine, outlet);
         }
     }
 

@@ -7,6 +7,7 @@
 //! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
 //! | `lead.rs`, `bodies.rs` | what a leader knows and does not replicate; entries of the log in memory |
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
+//! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
 //! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
 //! | `intake.rs` | [`Intake`]: requests of all nodes, put together into entries |
 //! | `replica.rs` | [`Replica`]: group, state and intake, and what follows a change of leader |
@@ -16,6 +17,7 @@ mod doubt;
 mod intake;
 mod lead;
 mod logs;
+mod missed;
 mod replica;
 mod state;
 

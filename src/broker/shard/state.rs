@@ -173,8 +173,7 @@ impl ShardState {
         let Some(id) = QueueId::new(queue) else { return };
         let Some(handout) = lead.handouts.get_mut(&id) else { return };
         if handout.detach(key) {
-            lead.left.insert(id);
-            lead.desert_left(self.shard, &self.machine, &*self.outlet);
+            lead.leave(self.shard, id, &self.machine, &*self.outlet);
         }
     }
 
@@ -188,6 +187,7 @@ impl ShardState {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return };
         // One that does not reach this leader never tells: that is no reason to keep every queue.
         lead.unheard.retain(|_, was_unheard| !std::mem::replace(was_unheard, true));
+        lead.missed.look();
         lead.desert_left(self.shard, &self.machine, &*self.outlet);
         let is_deserted = |id: &QueueId| {
             !lead.is_closing(*id) && lead.handouts.get(id).is_none_or(|handout| handout.consumers() == 0)
@@ -369,7 +369,11 @@ impl ShardState {
         let mut lost = Lost { node, term: lead.term, held: Vec::new() };
         let mut left = LOST_AT_A_TIME;
         for (id, handout) in &mut lead.handouts {
+            let consumers = handout.consumers();
             let messages = handout.node_gone(node, left);
+            if handout.consumers() < consumers {
+                lead.missed.consumer(node, *id);
+            }
             left -= messages.len();
             if !messages.is_empty() {
                 lost.held.push((*id, messages));
@@ -378,8 +382,12 @@ impl ShardState {
         if left == 0 {
             return (vec![lost], false);
         }
-        lead.awaited.remove(&node);
-        lead.unheard.remove(&node);
+        if lead.awaited.remove(&node) {
+            lead.missed.unheard(node, false);
+        }
+        if let Some(was_unheard) = lead.unheard.remove(&node) {
+            lead.missed.unheard(node, was_unheard);
+        }
         lead.doubts.remove(&node);
         lead.nodes.remove(&node);
         let mut all = self.hand_out_all();

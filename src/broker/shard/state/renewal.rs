@@ -17,16 +17,18 @@ pub(crate) enum Renewal {
 impl ShardState {
     /// A queue is declared again. Consumers of nodes that are out of reach count as lost: their clients may be back elsewhere
     /// before they are given up. `None` where this replica does not lead, has paused, or does not know yet who consumes, and
-    /// where it is being decided whether the queue stays.
+    /// where its deletion or another renewal has begun.
     pub(crate) fn renew(&mut self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> Option<Renewal> {
         let lead = self.lead.as_mut().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
-        if lead.is_undecided(queue, &self.machine) {
+        if lead.is_closing(queue) {
             return None;
         }
         let is_used = lead.handouts.get(&queue).is_some_and(|handout| is_consumed(handout, &reaches));
         if is_used || !self.machine.is_passing(queue) {
             return Some(Renewal::Needless);
         }
+        // Where it waits for a consumer that is cut off, this may be the client of that one.
+        lead.left.remove(&queue);
         lead.close(queue);
         Some(Renewal::Begun { term: lead.term })
     }

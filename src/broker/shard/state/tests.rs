@@ -1,5 +1,7 @@
 //! A shard's state on one node, without a cluster around it.
 
+mod cut_off;
+
 use std::sync::{OnceLock, Weak};
 
 use bytes::BytesMut;

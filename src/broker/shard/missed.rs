@@ -1,0 +1,39 @@
+//! Consumers that a leader has given up with their node. That may only be cut off: for a while, their queues do not go with
+//! another consumer.
+
+use std::collections::BTreeMap;
+
+use ferrymq_queue::QueueId;
+use ferrymq_replication::NodeId;
+
+/// By queue and node, whether that was so when it was looked last. No queue stands for all: the node never told this leader.
+#[derive(Default)]
+pub(super) struct Missed(BTreeMap<(Option<QueueId>, NodeId), bool>);
+
+impl Missed {
+    /// A node was given up that had a consumer of this queue.
+    pub(super) fn consumer(&mut self, node: NodeId, queue: QueueId) {
+        self.0.insert((Some(queue), node), false);
+    }
+
+    /// A node was given up that had not told who consumes there. A look at which it was unheard counts towards its time.
+    pub(super) fn unheard(&mut self, node: NodeId, was_unheard: bool) {
+        self.0.insert((None, node), was_unheard);
+    }
+
+    /// A node has told who consumes there.
+    pub(super) fn told(&mut self, node: NodeId) {
+        self.0.retain(|(_, of), _| *of != node);
+    }
+
+    /// Forgets those that were missed the last time too.
+    pub(super) fn look(&mut self) {
+        self.0.retain(|_, was_missed| !std::mem::replace(was_missed, true));
+    }
+
+    /// Whether one of them may come back for a queue.
+    pub(super) fn may_consume(&self, queue: QueueId) -> bool {
+        let has = |of: Option<QueueId>| self.0.range((of, NodeId::MIN)..=(of, NodeId::MAX)).next().is_some();
+        has(None) || has(Some(queue))
+    }
+}
