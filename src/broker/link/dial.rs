@@ -97,8 +97,7 @@ impl Peer {
         let mut tasks = JoinSet::new();
         for (number, slot) in lanes.iter().enumerate() {
             let hello = Hello { wanted: node, lane: number as u8 + 1, ..hello.clone() };
-            let receiver = (number == WORK).then(|| receiver.clone());
-            let network = network.clone();
+            let (network, receiver) = (network.clone(), receiver.clone());
             tasks.spawn(task::bound(keep_up(network, node, address.clone(), hello, slot.clone(), receiver)));
         }
         Self { node, address, lanes, _tasks: tasks }
@@ -239,7 +238,7 @@ async fn keep_up<R: Receive>(
     address: String,
     hello: Hello,
     slot: Slot,
-    receiver: Option<Arc<R>>,
+    receiver: Arc<R>,
 ) {
     let mut told = String::new();
     let mut is_in_doubt = false;
@@ -251,7 +250,10 @@ async fn keep_up<R: Receive>(
         let error = match linked {
             Ok((socket, theirs)) => {
                 told.clear();
-                let error = serve(&theirs, socket, &slot, receiver.as_deref()).await;
+                let of_calls = (usize::from(hello.lane) == WORK + 1).then_some(&*receiver);
+                receiver.answered(node);
+                let error = serve(&theirs, socket, &slot, of_calls).await;
+                receiver.answered(node);
                 // Where only large packets are dropped, each new connection would open, and fall silent at its first entry.
                 is_in_doubt = usize::from(hello.lane) == BULK + 1 && error.kind() == io::ErrorKind::TimedOut;
                 error

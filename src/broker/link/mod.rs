@@ -58,6 +58,9 @@ pub(crate) trait Receive: Send + Sync + 'static {
     /// A node came within reach, or went out of it.
     fn reachable(&self, node: NodeId, reachable: bool);
 
+    /// A lane to a node has opened or closed, whichever it is.
+    fn answered(&self, _node: NodeId) {}
+
     /// The connection over which a node asks and tells this one has begun, or has ended. It has one at a time.
     fn connected(&self, node: NodeId, connected: bool);
 }

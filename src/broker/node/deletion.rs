@@ -268,7 +268,7 @@ mod tests {
     use ferrymq_queue::{CommandWriter, Request, encode_request};
     use ferrymq_replication::{Applied, Lane, Machine as _};
     use futures::FutureExt as _;
-    use tokio::net::TcpListener;
+    use tokio::{net::TcpListener, task::JoinHandle};
 
     use super::*;
     use crate::{
@@ -299,13 +299,11 @@ mod tests {
         fn connected(&self, _: u64, _: bool) {}
     }
 
-    #[tokio::test]
-    async fn a_node_that_answers_on_one_lane_keeps_its_sessions() {
+    /// A node that leads its catalogue and has a lane to node 2, and the task that answers there.
+    async fn with_one_lane() -> (Arc<Inner>, JoinHandle<()>) {
         let node = node().await;
-        let group = catalogue_of(&node).await;
-        group.initialize(BTreeSet::from([1])).await.unwrap();
-        let mut leadership = group.leadership();
-        assert!(leadership.wait_for(|now| now.leading).await.is_ok());
+        catalogue_of(&node).await;
+        lead_catalogue(&node).await;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let listening = tokio::spawn(listen(listener, Arc::new(OneLane)));
@@ -316,23 +314,30 @@ mod tests {
         while node.links.raft(2, Lane::Control, 0, Bytes::new(), PATIENCE).await.is_err() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3])).await, BTreeSet::from([3]));
+        (node, listening)
+    }
+
+    #[tokio::test]
+    async fn a_node_that_answers_on_one_lane_keeps_its_sessions() {
+        let (node, listening) = with_one_lane().await;
+        // At the second look the lane has been open all the time.
+        for _ in 0..2 {
+            assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3])).await, BTreeSet::from([3]));
+        }
         node.links.close();
         listening.abort();
     }
 
     #[tokio::test]
-    async fn a_node_that_has_answered_between_two_looks_keeps_its_sessions() {
-        let node = node().await;
-        catalogue_of(&node).await;
-        lead_catalogue(&node).await;
-        let (wanted, network) = (HashMap::from([(2, "127.0.0.1:1".to_owned())]), &node.settings.network);
-        node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), &node));
-        let mut away = BTreeSet::from([2]);
-        Receive::reachable(&*node, 2, true);
-        Receive::reachable(&*node, 2, false);
-        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::new());
-        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([2]));
+    async fn a_node_that_has_answered_on_one_lane_between_two_looks_keeps_its_sessions() {
+        let (node, listening) = with_one_lane().await;
+        listening.abort();
+        while !node.links.peer(2).unwrap().is_silent() {
+            tokio::task::yield_now().await;
+        }
+        let mut away = BTreeSet::from([2, 3]);
+        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([3]));
+        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([2, 3]));
         node.links.close();
     }
 

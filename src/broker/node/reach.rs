@@ -21,7 +21,7 @@ const CONNECTS_WITHIN: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Reach {
     incoming: Mutex<BTreeMap<NodeId, Incoming>>,
-    /// Nodes to which this one's own link has begun or ended since that was asked last.
+    /// Nodes to which one of this one's own lanes has opened or closed since that was asked last.
     answered: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -39,14 +39,18 @@ impl Reach {
 
     /// This node's own link to another one has begun, or has ended. The time for which that was away does not count against it.
     pub(super) fn dialled(&self, node: NodeId) {
-        self.answered.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
         let mut nodes = self.nodes();
         if !matches!(nodes.get(&node), Some(Incoming::Open)) {
             nodes.insert(node, Incoming::Awaited(Instant::now()));
         }
     }
 
-    /// Nodes to which a link has begun or ended since the last call: they have answered meanwhile, if only for a while.
+    /// A lane of this node to another one has opened or closed.
+    pub(super) fn answered(&self, node: NodeId) {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
+    }
+
+    /// Nodes to which a lane has opened or closed since the last call: they have answered meanwhile, if only for a while.
     pub(super) fn take_answered(&self) -> BTreeSet<NodeId> {
         std::mem::take(&mut *self.answered.lock().unwrap_or_else(PoisonError::into_inner))
     }

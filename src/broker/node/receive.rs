@@ -104,6 +104,10 @@ impl Receive for Inner {
         this.on_reachable(node, reachable);
     }
 
+    fn answered(&self, node: NodeId) {
+        self.reach.answered(node);
+    }
+
     fn connected(&self, node: NodeId, connected: bool) {
         self.reach.connected(node, connected);
     }
