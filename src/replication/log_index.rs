@@ -176,8 +176,7 @@ impl LogIndex {
             }
             FORGOTTEN => {
                 let term = Reader::new(front()).u64("forgotten term").map_err(text)?;
-                self.forgotten = Some(log_id(term, sequence));
-                Ok(self.marked_forgotten(position).into_iter().collect())
+                Ok(self.marked_forgotten(log_id(term, sequence), position).into_iter().collect())
             }
             kind => Err(format!("record kind {kind} is unknown; was it written by a newer version?")),
         }
@@ -518,7 +517,8 @@ impl LogIndex {
     }
 
     /// The last mark of what was forgotten, and that before this.
-    pub(crate) fn marked_forgotten(&mut self, position: Position) -> Option<Position> {
+    pub(crate) fn marked_forgotten(&mut self, last: LogId, position: Position) -> Option<Position> {
+        self.forgotten = Some(last);
         self.forget_mark.replace(position)
     }
 

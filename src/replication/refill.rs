@@ -100,6 +100,16 @@ impl<M: Machine> Group<M> {
         taken.map(|_| ()).map_err(|reason| self.refill_error(reason))
     }
 
+    /// Forgets what has come of bases that did not come to their end, also before this replica was last stopped. To be called
+    /// before it gets anything older in their place: its log may end before their entries then, and new ones get their indexes.
+    ///
+    /// # Errors
+    ///
+    /// [`RefillError`]: it has a whole base or some of the log already, or the disk failed.
+    pub async fn abandon_base(&self) -> Result<(), RefillError> {
+        self.forget_incoming().await.map_err(|reason| self.refill_error(reason))
+    }
+
     /// Applies what came before this replica was stopped, if anything did: that it was committed is not on the disk, and
     /// nobody else says it. Only for one that has no members yet: one that led would apply what no majority has.
     ///

@@ -198,6 +198,11 @@ impl Inner {
                 Err(error) => leave_out(error)?,
             }
             from.base = base_before(archive, &from).await?;
+            // Also where this attempt has taken nothing: one before the last start may have.
+            if group.refilled_to() == 0 && !from.base.as_deref().is_some_and(|id| progress.has_begun(id)) {
+                progress.forget_base();
+                group.abandon_base().await?;
+            }
         };
         let mut parts = std::pin::pin!(replay.parts(group.refilled_to()));
         while let Some(part) = parts.next().await {

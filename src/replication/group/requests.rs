@@ -10,7 +10,8 @@ use openraft::raft::VoteRequest;
 use super::Group;
 use crate::{
     blocking::blocking,
-    codec, incoming,
+    codec,
+    incoming::{self, Incoming},
     log::KeptEntry,
     machine::Machine,
     network,
@@ -149,6 +150,16 @@ impl<M: Machine> Group<M> {
         let snapshot = self.snapshot.clone();
         blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
         Ok(Some(answer))
+    }
+
+    /// Forgets all that has come in of snapshots, of a replica that has nothing else.
+    pub(crate) async fn forget_incoming(&self) -> Result<(), String> {
+        // What is written again behind the mark would be found by the next start.
+        let _upkeep = self.upkeep.lock().await;
+        self.log.forget_kept().await.map_err(|error| error.to_string())?;
+        *self.incoming() = Incoming::default();
+        let snapshot = self.snapshot.clone();
+        blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())
     }
 
     /// On a full disk the journal needs what the state in this file takes. Whoever sends it begins again.

@@ -27,7 +27,7 @@ impl GroupLog {
         }
         if let Some(forgotten) = forgotten {
             let position = self.write(self.mark(FORGOTTEN, forgotten), |_| ())?;
-            self.release_after(position, index.marked_forgotten(position));
+            self.release_after(position, index.marked_forgotten(forgotten, position));
         }
         Ok(())
     }
@@ -60,6 +60,25 @@ impl GroupLog {
         };
         self.release(dead);
         Ok(())
+    }
+
+    /// Forgets what came in for a state, of a log that has nothing else and stays in use; returns when that is on the disk. To
+    /// give it free is not enough: a start finds it again, and takes it for the entries that have got its indexes since.
+    pub(crate) async fn forget_kept(&self) -> io::Result<()> {
+        let (tell, told) = told();
+        {
+            let mut index = self.index();
+            index.in_use()?;
+            if index.last().is_some() {
+                return Err(io::Error::other("it has a log already"));
+            }
+            // At once: no state needs it, and on a full disk the mark may need its space.
+            index.sweep(|_| false, |dead| self.journal.release(dead));
+            let last = index.forgotten().unwrap_or(log_id(0, 0));
+            let mark = self.write(self.mark(FORGET, last), tell)?;
+            self.release_after(mark, index.marked_forgotten(last, mark));
+        }
+        self.synced(told).await
     }
 
     pub(super) fn write_vote(

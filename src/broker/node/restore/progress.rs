@@ -24,6 +24,11 @@ impl Progress {
         self.taken
     }
 
+    /// Whether this is the base that the replica has begun to take.
+    pub(super) fn has_begun(&self, id: &str) -> bool {
+        self.base.as_ref().is_some_and(|base| base.id == id)
+    }
+
     /// The replica has so many parts of the base, and so many bytes of its state.
     pub(super) fn took(&mut self, parts: u32, bytes: u64) {
         self.taken = (parts, bytes);

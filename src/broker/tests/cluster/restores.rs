@@ -379,6 +379,44 @@ async fn all_that_is_left_out_of_a_shard_is_listed_though_its_restore_broke_off(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_confirmed_after_a_restore_is_not_replaced_by_entries_of_a_base_that_was_left_out() {
+    in_time(async {
+        let store = Store::with_nightly().await;
+        let archive = &store.archive;
+        // A base that has entries behind the end of the log, and no state.
+        let base = store.base_in("nightly").await;
+        let (_, record) = archive.base_entries(&base, 0).await.unwrap().remove(0);
+        let index = base.index + 1000;
+        let id = Base::id(index, 1);
+        let entries = (base.index + 1..index).map(|entry| (entry, record.clone())).collect();
+        archive.put_base_entries(1, &id, 0, entries).await.unwrap();
+        archive.put_base(&Base { id: id.clone(), index, complete_from: index, entry_parts: 1, ..base }).await.unwrap();
+        let mut late = archive.backup("nightly").await.unwrap();
+        let cut = late.shards.iter_mut().find(|cut| cut.group == 1).unwrap();
+        (cut.base, cut.upto) = (id, index);
+        late.name = "late".into();
+        archive.put_backup(&late).await.unwrap();
+
+        let to = archives_to(&archive.of("shop/orders/2")).to;
+        let archives = Archives { to, from: Some(opener(&archive.of("shop/orders"))) };
+        let mut cluster = restoring_with(1, archives, RestoreTarget::Backup("late".into()), true).await;
+        cluster.all_serve().await;
+        let mut client = cluster.client(0).await;
+        super::backups::publish(&mut client, 30..60).await;
+        drop(client);
+        // The next process begins with a state that needs these.
+        back_up(&cluster, "after").await;
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+        for (number, name) in (0..).zip(QUEUES) {
+            assert_eq!(content(&cluster, name, 20).await, of_queue(0..60, number), "{name}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_catalogue_that_is_larger_than_a_segment_is_restored() {
     const SMALL_SEGMENT_BYTES: u64 = 64 << 10;
     in_time(async {

@@ -227,6 +227,45 @@ async fn say_what_came_before(group: &Group<Memory>) -> u64 {
     entry
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_entry_of_a_base_that_was_abandoned_takes_the_place_of_a_new_one() {
+    async fn restarted((group, store): Member, directory: &Path) -> Member {
+        group.stop().await;
+        store.close();
+        drop((group, store));
+        open(directory).await
+    }
+
+    in_time(async {
+        for (stops_before, stops_after) in [(false, false), (true, false), (false, true)] {
+            let directory = TempDir::new().unwrap();
+            let mut member = open(directory.path()).await;
+            member.0.begin_base().await.unwrap();
+            let record = Bytes::from([&1_u64.to_le_bytes()[..], &[3], &[0; 8], b"old"].concat());
+            member.0.base_entries((1..10).map(|index| (index, record.clone())).collect()).await.unwrap();
+            if stops_before {
+                member = restarted(member, directory.path()).await;
+            }
+            member.0.abandon_base().await.unwrap();
+            if stops_after {
+                member = restarted(member, directory.path()).await;
+            }
+            let entries = vec![LogEntry { term: 0, time: 0, command: None }];
+            member.0.refill(Committed { first: 0, term_before: 0, entries }).await.unwrap();
+            assert!(member.0.abandon_base().await.is_err(), "its log would go too");
+            member.0.refilled(BTreeSet::from([1])).await.unwrap();
+            leads(&member.0).await;
+            say(&member.0, "new").await;
+            // The next process begins with a state that needs it.
+            member.0.base().await.unwrap();
+            let member = restarted(member, directory.path()).await;
+            leads(&member.0).await;
+            assert_eq!(words_of(&member.0).unwrap(), ["new"]);
+        }
+    })
+    .await;
+}
+
 /// That entry is whole, also once more was said than is kept in memory, and then than is kept of the log.
 async fn is_whole(member: &Member, entry: u64) {
     let (group, _) = member;
