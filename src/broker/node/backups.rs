@@ -8,8 +8,8 @@ use std::{
 
 use ferrymq_archive::{Archive, ArchiveError, Backup, Put, ShardCut};
 use ferrymq_replication::task;
-use futures::{StreamExt as _, stream};
-use tokio::time::{Instant, sleep};
+use futures::{StreamExt as _, future::join_all, stream};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, held::Held};
 use crate::{
@@ -23,6 +23,11 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// A backup of which nothing gets on for so long is given up.
 const STALLED: Duration = Duration::from_secs(300);
+/// For so many milliseconds after a backup has ended, whoever wrote it may still look whether its bases stay: twice as long as it
+/// waits for the archive.
+const CHECKED_WITHIN: u64 = 600_000;
+/// How long another broker looks at those bases: whoever has asked it waits five seconds for the answer.
+const LOOK_WITHIN: Duration = Duration::from_secs(3);
 /// Backups that are remembered.
 const MOST_BACKUPS: usize = 64;
 
@@ -73,6 +78,12 @@ impl Inner {
         if there.iter().any(|known| known == name) {
             let backup = archive.backup(name).await.map_err(|error| error.to_string())?;
             let view = view_of(&backup);
+            let is_checked =
+                known.is_some_and(|known| known.state == BackupState::Completed && known.began_at == view.began_at);
+            if !is_checked && let Some(message) = doubt_of(&archive, &backup, self.now()).await {
+                // Not remembered, as nothing here would end it.
+                return Ok(BackupView { state: BackupState::Running, ended_at: None, message, ..view });
+            }
             remember(&mut self.backups(), view.clone());
             return Ok(view);
         }
@@ -222,7 +233,10 @@ impl Inner {
             // Somebody else made it meanwhile, or an answer was lost.
             let there = archive.backup(&backup.name).await.map_err(|error| error.to_string())?;
             if there != backup {
-                return Ok(there);
+                return match doubt_of(&archive, &there, self.now()).await {
+                    Some(why) => Err(why.into()),
+                    None => Ok(there),
+                };
             }
         }
         // Who removed it while it was written found nothing to remove.
@@ -231,11 +245,7 @@ impl Inner {
             return Err(REMOVED.to_owned().into());
         }
         // Until it was there no other broker knew that its bases are needed: they may have gone with another backup.
-        let why = match all_stay(&archive, &backup).await {
-            Ok(false) => "one of its bases goes, as no other backup needs it".to_owned(),
-            Err(error) if error.is_lost() => error.to_string(),
-            Ok(true) | Err(_) => return Ok(backup),
-        };
+        let Some(why) = why_to_remove(&archive, &backup).await else { return Ok(backup) };
         archive.remove_backup(&backup.name).await.map_err(|error| error.to_string())?;
         Err(why.into())
     }
@@ -307,14 +317,38 @@ fn remember(backups: &mut BTreeMap<String, BackupView>, view: BackupView) {
 
 /// Whether nobody is about to remove a base that a backup names; an error where one is gone.
 async fn all_stay(archive: &Archive, backup: &Backup) -> Result<bool, ArchiveError> {
-    for cut in &backup.shards {
-        // In this order: the note goes after the base.
-        if read_patiently(|| archive.is_going(cut.group, &cut.base)).await? {
-            return Ok(false);
-        }
-        read_patiently(|| archive.base(cut.group, &cut.base)).await?;
+    // All at once: one after the other, a store that is far away takes longer than anybody waits for an answer.
+    let looks = join_all(backup.shards.iter().map(|cut| stays(archive, cut))).await;
+    looks.into_iter().find(|look| !matches!(look, Ok(true))).unwrap_or(Ok(true))
+}
+
+async fn stays(archive: &Archive, cut: &ShardCut) -> Result<bool, ArchiveError> {
+    // In this order: the note goes after the base.
+    if read_patiently(|| archive.is_going(cut.group, &cut.base)).await? {
+        return Ok(false);
     }
+    read_patiently(|| archive.base(cut.group, &cut.base)).await?;
     Ok(true)
+}
+
+/// Why the broker that has just written a backup removes it again.
+async fn why_to_remove(archive: &Archive, backup: &Backup) -> Option<String> {
+    match all_stay(archive, backup).await {
+        Ok(false) => Some("one of its bases goes, as no other backup needs it".to_owned()),
+        Err(error) if error.is_lost() => Some(error.to_string()),
+        Ok(true) | Err(_) => None,
+    }
+}
+
+/// Why the broker that has just written a backup may yet remove it. No other one does that: a note stays also where its base does,
+/// and the backup may have been said to be complete.
+async fn doubt_of(archive: &Archive, backup: &Backup, now: u64) -> Option<String> {
+    if now.abs_diff(backup.ended_at) >= CHECKED_WITHIN {
+        return None;
+    }
+    let looked = timeout(LOOK_WITHIN, why_to_remove(archive, backup)).await;
+    let why = looked.unwrap_or_else(|_| Some("the archive does not say yet whether its bases stay".to_owned()))?;
+    Some(format!("the broker that has written it may yet remove it: {why}"))
 }
 
 fn view_of(backup: &Backup) -> BackupView {
@@ -348,8 +382,10 @@ mod tests {
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
         let in_the_way = directory.path().join("orders");
         std::fs::write(&in_the_way, "").unwrap();
+        let doubt = timeout(ANSWER_WITHIN, doubt_of(&archive, &backup, backup.ended_at)).await;
+        assert!(doubt.unwrap().is_some(), "whoever asks another broker meanwhile gets an answer");
         let mut looks = std::pin::pin!(all_stay(&archive, &backup));
-        assert!(tokio::time::timeout(Duration::from_millis(500), &mut looks).await.is_err());
+        assert!(timeout(Duration::from_millis(500), &mut looks).await.is_err());
         std::fs::remove_file(in_the_way).unwrap();
         assert!(looks.await.unwrap_err().is_lost());
     }
