@@ -34,10 +34,13 @@ const UNCOUNTED: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Consumer {
     pub(crate) tag: ByteString,
+    pub(crate) queue: QueueName,
     /// Its client does not acknowledge: what it was sent is settled here.
     pub(crate) no_ack: bool,
     /// Its `basic.cancel` waits behind a request. Some clients throw away what comes for it meanwhile.
     pub(crate) is_cancelled: bool,
+    /// What was held of its queue is on its way back. It stays paused meanwhile, or later messages would overtake these.
+    pub(crate) is_giving_back: bool,
     /// What it may hold unsettled, whatever the others do.
     pub(crate) prefetch: Option<NonZeroU16>,
     /// Its deliveries that the client has not read keep this when it goes.

@@ -60,7 +60,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         self.passed_on(consumer, count, before);
     }
 
-    fn give_back(&mut self, consumer: ConsumerId, deliveries: Vec<Delivery>) {
+    /// Puts deliveries back into their queue that the client was not sent.
+    pub(crate) fn give_back(&mut self, consumer: ConsumerId, deliveries: Vec<Delivery>) {
         let count = u32::try_from(deliveries.len()).unwrap_or(u32::MAX);
         self.settle_later(Settlement::Requeue, |ids| ids.extend(deliveries.iter().map(|delivery| delivery.id)));
         self.session.taken(consumer, count);

@@ -10,11 +10,15 @@ pub(crate) struct Held<D> {
     last: u64,
     by_turn: BTreeMap<u64, (ConsumerId, D)>,
     turns: BTreeSet<(ConsumerId, u64)>,
+    /// The turns that are kept for consumers that gave back what they had here. Nothing leaves while there are any.
+    places: BTreeMap<ConsumerId, u64>,
+    /// How often in a row it was looked, and something was here and nothing had left.
+    looks: u32,
 }
 
 impl<D> Default for Held<D> {
     fn default() -> Self {
-        Self { last: 0, by_turn: BTreeMap::new(), turns: BTreeSet::new() }
+        Self { last: 0, by_turn: BTreeMap::new(), turns: BTreeSet::new(), places: BTreeMap::new(), looks: 0 }
     }
 }
 
@@ -34,21 +38,61 @@ impl<D> Held<D> {
     pub(crate) fn put(&mut self, consumer: ConsumerId, deliveries: Vec<D>) {
         for delivery in deliveries {
             self.last += 1;
-            self.by_turn.insert(self.last, (consumer, delivery));
-            self.turns.insert((consumer, self.last));
+            let turn = self.places.remove(&consumer).unwrap_or(self.last);
+            self.by_turn.insert(turn, (consumer, delivery));
+            self.turns.insert((consumer, turn));
         }
     }
 
     pub(crate) fn pop_front(&mut self) -> Option<(ConsumerId, D)> {
+        if !self.places.is_empty() {
+            return None;
+        }
         let (turn, (consumer, delivery)) = self.by_turn.pop_first()?;
+        self.looks = 0;
         self.turns.remove(&(consumer, turn));
         Some((consumer, delivery))
     }
 
-    /// Takes out those of one consumer.
+    /// Counts a look.
+    pub(crate) fn look(&mut self) {
+        self.looks = if self.is_empty() { 0 } else { self.looks.saturating_add(1) };
+    }
+
+    pub(crate) fn looks(&self) -> u32 {
+        self.looks
+    }
+
+    fn first_turn(&self, consumer: ConsumerId) -> Option<u64> {
+        self.turns.range((consumer, 0)..=(consumer, u64::MAX)).next().map(|(_, turn)| *turn)
+    }
+
+    pub(crate) fn first_of(&self, consumer: ConsumerId) -> Option<&D> {
+        self.by_turn.get(&self.first_turn(consumer)?).map(|(_, delivery)| delivery)
+    }
+
+    /// Takes out those of one consumer. The next one that comes for it has the turn of the first.
+    pub(crate) fn take_keeping_place(&mut self, consumer: ConsumerId) -> Vec<D> {
+        let Some(turn) = self.first_turn(consumer) else { return Vec::new() };
+        let own = self.take_of(consumer);
+        self.places.insert(consumer, turn);
+        own
+    }
+
+    pub(crate) fn give_up_place(&mut self, consumer: ConsumerId) {
+        self.places.remove(&consumer);
+    }
+
+    /// Keeps no turn for anybody; gives whether one was kept.
+    pub(crate) fn give_up_places(&mut self) -> bool {
+        !std::mem::take(&mut self.places).is_empty()
+    }
+
+    /// Takes out those of one consumer, and keeps no turn for it.
     pub(crate) fn take_of(&mut self, consumer: ConsumerId) -> Vec<D> {
+        self.give_up_place(consumer);
         let mut own = Vec::new();
-        while let Some((_, turn)) = self.turns.range((consumer, 0)..=(consumer, u64::MAX)).next().copied() {
+        while let Some(turn) = self.first_turn(consumer) {
             self.turns.remove(&(consumer, turn));
             own.extend(self.by_turn.remove(&turn).map(|(_, delivery)| delivery));
         }

@@ -131,7 +131,8 @@ pub(crate) fn limit_consumers(channel: &Channel, session: &impl Session) {
     if channel.is_paused {
         return;
     }
-    for (id, consumer) in channel.consumers.iter().filter(|(_, consumer)| !consumer.no_ack) {
+    for (id, consumer) in channel.consumers.iter().filter(|(_, consumer)| !consumer.no_ack && !consumer.is_giving_back)
+    {
         session.limit(*id, channel.limit(consumer.prefetch));
     }
 }

@@ -21,6 +21,7 @@
 //! | `unread.rs` | what the client has not taken yet, and whose memory that is |
 //! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
 //! | `pauses.rs` | consumers get nothing while their shared prefetch is used up |
+//! | `stalls.rs` | what has come for them goes back, where it stays used up |
 //! | `pace.rs` | how fast work may be asked for that nothing else waits for |
 //! | `convert.rs`, `arguments.rs` | between the protocol's words and the domain's |
 //! | `settings.rs` | what may be set of this protocol |
@@ -61,6 +62,7 @@ mod patience;
 mod pauses;
 mod settings;
 mod slots;
+mod stalls;
 mod unread;
 mod unsettled;
 mod wire;

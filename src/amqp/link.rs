@@ -33,6 +33,7 @@ use crate::{
     pace::Pace,
     patience::{Patience, unfinished},
     pauses::Resumed,
+    stalls::Stalls,
     unread::{LITTLE, Unread},
     unsettled::Settling,
     wire::Wire,
@@ -130,6 +131,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     /// Of its own changes of shared prefetches.
     pub(crate) prefetch_pace: Pace,
     pub(crate) resumed: Resumed,
+    pub(crate) stalls: Stalls<'a>,
     /// Channels whose clients are to be told of confirms.
     pub(crate) with_news: Vec<u16>,
     pub(crate) alarm: Alarm,
@@ -182,6 +184,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             made_tags: 0,
             prefetch_pace: Pace::default(),
             resumed: Resumed::default(),
+            stalls: Stalls::default(),
             with_news: Vec::new(),
             alarm: Alarm::default(),
             method: (0, 0),
@@ -524,6 +527,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             return Poll::Ready(stop);
         }
         self.poll_resumed(cx);
+        self.poll_stalls(cx);
         self.poll_heartbeat(cx, waiting)
     }
 

@@ -1,8 +1,7 @@
 //! The consumers of a channel are paused while its shared prefetch is used up.
 //!
 //! Leaders count for each consumer alone: they would go on handing out messages that wait here, where nobody else finds them,
-//! for as long as the client is busy. What has come already stays, and is not given back: later messages of its queue could
-//! overtake it, and the queue whose leader answers first would win each time that there is room.
+//! for as long as the client is busy. What has come already waits for room, or goes back by `stalls.rs`.
 
 use std::{collections::BTreeMap, pin::Pin, task::Context, time::Duration};
 
@@ -44,16 +43,17 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             self.resumed.until.insert(number, until);
             return;
         }
-        // One alone is stopped by its own limit.
-        if consumers > 1 && !self.resumed.until.contains_key(&number) {
+        // One alone is stopped by its own limit, unless something else has taken its room.
+        if (consumers > 1 || !channel.held.is_empty()) && !self.resumed.until.contains_key(&number) {
             channel.is_paused = true;
+            self.stalls.paused.insert(number);
             for (id, _) in channel.consumers.iter().filter(|(_, consumer)| !consumer.no_ack) {
                 self.session.pause(*id);
             }
         }
     }
 
-    /// Pauses channels that have become full since they were resumed, once it is time.
+    /// Pauses channels that have become full since they were resumed, once it is time. Places are kept no longer than that.
     pub(crate) fn poll_resumed(&mut self, cx: &mut Context<'_>) {
         while !self.resumed.until.is_empty() {
             let look = self.resumed.look.get_or_insert_with(|| Box::pin(sleep(LOOK)));
@@ -66,6 +66,11 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             let over: Vec<u16> = over.map(|(number, _)| *number).collect();
             for number in over {
                 self.resumed.until.remove(&number);
+                if self.channels.get(number).is_some_and(|channel| channel.held.give_up_places()) {
+                    self.deliver_held(number);
+                    // What waited behind them is to be written.
+                    cx.waker().wake_by_ref();
+                }
                 self.pause_or_resume(number);
             }
         }

@@ -49,7 +49,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::new(Code::NotAllowed, format!("attempt to reuse consumer tag '{tag}'")).into());
     }
     let subscription = Subscription {
-        queue,
+        queue: queue.clone(),
         channel: number,
         tag: tag.clone(),
         // Where nothing is acknowledged, nothing is limited.
@@ -73,7 +73,15 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let early = channel.early.take().unwrap_or_default();
         if let Ok((consumer, ref room)) = subscribed {
             channel.by_tag.insert(tag.clone(), consumer);
-            let known = Consumer { tag: tag.clone(), no_ack, is_cancelled: false, prefetch, room: Arc::clone(room) };
+            let known = Consumer {
+                tag: tag.clone(),
+                queue,
+                no_ack,
+                is_cancelled: false,
+                is_giving_back: false,
+                prefetch,
+                room: Arc::clone(room),
+            };
             channel.consumers.insert(consumer, known);
             if !no_ack && channel.is_paused {
                 session.pause(consumer);

@@ -379,3 +379,75 @@ async fn a_queue_has_its_turn_on_a_channel_that_logs_keep_full() {
     worker.send(1, BasicAck { delivery_tag: 2, multiple: false }).await;
     assert_eq!(worker.delivered(1).await.1, "task");
 }
+
+/// A worker that may have one message of three queues together, and has `1` of `q`, in which `2` is ready. For room wait `x` of
+/// `other`, and then `t` of `third`. And a rival with this prefetch, which has `y` of `other`.
+async fn stalled_worker_and_rival(broker: &FakeBroker, prefetch: u16) -> (Client, Client) {
+    let mut worker = with_messages(broker, 2).await;
+    for (queue, body) in [("other", b"x"), ("other", b"y"), ("third", b"t")] {
+        worker.declare(1, queue).await;
+        worker.publish(1, queue, body).await;
+    }
+    qos(&mut worker, 1, true).await;
+    broker.hold_deliveries();
+    for queue in ["q", "other", "third"] {
+        worker.consume(1, queue, queue).await;
+    }
+    broker.release_deliveries();
+    assert_eq!(worker.delivered(1).await.1, "1");
+    let mut rival = Client::with_channel(broker).await;
+    qos(&mut rival, prefetch, false).await;
+    rival.consume(1, "other", "rival").await;
+    assert_eq!(rival.delivered(1).await.1, "y");
+    (worker, rival)
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_waits_on_a_channel_that_stays_full_goes_to_an_idle_consumer_and_stays_where_there_is_no_other() {
+    let broker = FakeBroker::new();
+    let (mut worker, mut rival) = stalled_worker_and_rival(&broker, 0).await;
+    assert_eq!(timeout(Duration::from_secs(11), rival.delivered(1)).await.unwrap().1, "x");
+    sleep(Duration::from_secs(600)).await;
+    worker.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    let (next, body) = timeout(Duration::from_millis(100), worker.delivery(1)).await.expect("no turn is kept");
+    assert_eq!((next.redelivered, &*body), (false, &b"t"[..]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_with_a_backlog_gets_back_later_what_waits_and_keeps_its_turn_and_its_order() {
+    let broker = FakeBroker::new();
+    let (mut worker, mut rival) = stalled_worker_and_rival(&broker, 1).await;
+    rival.publish(1, "other", b"z").await;
+    for depth in [(1, 2), (2, 1)] {
+        sleep(Duration::from_secs(40)).await;
+        assert_eq!(broker.depth("other"), Some(depth));
+    }
+    for (delivery_tag, body) in (1..).zip(["x", "t", "2", "z"]) {
+        worker.send(1, BasicAck { delivery_tag, multiple: false }).await;
+        assert_eq!(worker.delivered(1).await.1, body);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_is_not_kept_for_long_for_a_queue_that_others_have_emptied() {
+    let broker = FakeBroker::new();
+    let (mut worker, mut rival) = stalled_worker_and_rival(&broker, 1).await;
+    sleep(Duration::from_secs(11)).await;
+    rival.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    assert_eq!(timeout(Duration::from_secs(1), rival.delivered(1)).await.unwrap().1, "x");
+    worker.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    assert_eq!(timeout(Duration::from_secs(2), worker.delivered(1)).await.unwrap().1, "t");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_that_is_alone_on_a_channel_that_a_get_has_filled_keeps_nothing_from_others() {
+    let broker = FakeBroker::new();
+    let mut busy = with_messages(&broker, 2).await;
+    qos(&mut busy, 1, true).await;
+    busy.ask(1, BasicGet { queue: "q".into(), ..Default::default() }).await;
+    busy.content(1).await;
+    busy.consume(1, "q", "busy").await;
+    let mut idle = Client::with_channel(&broker).await;
+    idle.consume(1, "q", "idle").await;
+    assert_eq!(timeout(Duration::from_secs(11), idle.delivered(1)).await.unwrap().1, "2");
+}
