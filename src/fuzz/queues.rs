@@ -82,7 +82,7 @@ pub(crate) fn snapshot(input: &[u8]) {
         let found = queue.places_from(first, 10, 1000);
         assert!(found.iter().all(|(number, place)| queue.place(*number) == Some(*place)));
         assert!(queue.at_time(1_000) >= first && queue.last_run() >= first);
-        assert!(queue.surplus(1_000, Some(1_000), Some(0)).is_none_or(|upto| upto <= queue.last()));
+        assert!(queue.surplus(1_000, Some(1_000), Some(0), usize::MAX).is_none_or(|(upto, _)| upto <= queue.last()));
         last = queue.entries_from(0).map(|(entry, _)| entry).fold(last, u64::max);
     }
     let _ = machine.needed_bytes();

@@ -121,16 +121,10 @@ impl Queue {
 
     /// The last of the messages that are to go now where those that came before a time go (both are milliseconds since
     /// 1970), and the oldest ones over so many bytes, but never for their bytes those that came last. Messages that came
-    /// together go together.
+    /// together go together. They are those of about so many entries at most; it gives of how many, too.
     #[must_use]
-    pub fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>) -> Option<u64> {
-        self.runs.surplus(now, before, bytes)
-    }
-
-    /// The same, of the messages of about so many entries at most; and of how many entries these are.
-    #[must_use]
-    pub fn some_surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>, most: usize) -> Option<(u64, usize)> {
-        self.runs.some_surplus(now, before, bytes, most)
+    pub fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>, most: usize) -> Option<(u64, usize)> {
+        self.runs.surplus(now, before, bytes, most)
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, u32)> {

@@ -157,7 +157,7 @@ impl Inner {
                 state.machine().queue(queue).and_then(|log| {
                     let last = if by_last_message { log.last_time() } else { None };
                     let before = kept.age.zip(time).map(|(age, now)| now.min(last.unwrap_or(now)).saturating_sub(age));
-                    log.some_surplus(time.unwrap_or(0), before, kept.bytes, TRIMMED_AT_A_TIME)
+                    log.surplus(time.unwrap_or(0), before, kept.bytes, TRIMMED_AT_A_TIME)
                 })
             };
             if let Some((upto, entries)) = surplus {

@@ -58,12 +58,9 @@ impl Runs {
     ///
     /// A run from a time that is yet to come was stamped by a clock that was ahead. That says nothing of its age: it goes with
     /// those that came after it.
-    pub(crate) fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>) -> Option<u64> {
-        self.some_surplus(now, before, bytes, usize::MAX).map(|(upto, _)| upto)
-    }
-
-    /// The same of the first runs, so many of them but for those of a time that is yet to come; and how many runs go.
-    pub(crate) fn some_surplus(
+    ///
+    /// So many runs go at most, but for those of a time that is yet to come; it gives how many, too.
+    pub(crate) fn surplus(
         &self,
         now: u64,
         before: Option<u64>,
@@ -135,6 +132,11 @@ mod tests {
         runs
     }
 
+    /// The last message of all that are to go.
+    fn surplus(log: &Runs, now: u64, before: Option<u64>, bytes: Option<u64>) -> Option<u64> {
+        log.surplus(now, before, bytes, usize::MAX).map(|(upto, _)| upto)
+    }
+
     #[test]
     fn a_log_is_looked_up_by_time() {
         let log = log(&[(1, 100, 2), (4, 200, 3), (9, 300, 1)]);
@@ -163,21 +165,21 @@ mod tests {
     #[test]
     fn what_is_too_old_or_too_much_goes_by_whole_runs_and_the_last_stays_for_its_bytes() {
         let log = log(&[(1, 100, 2), (4, 200, 3), (9, 300, 1)]);
-        assert_eq!(log.surplus(NOW, None, None), None);
-        assert_eq!(log.surplus(NOW, Some(100), None), None);
-        assert_eq!(log.surplus(NOW, Some(101), None), Some(2));
-        assert_eq!(log.surplus(NOW, Some(1000), None), Some(6));
-        assert_eq!(log.surplus(NOW, None, Some(60)), None);
-        assert_eq!(log.surplus(NOW, None, Some(59)), Some(2));
-        assert_eq!(log.surplus(NOW, None, Some(0)), Some(5));
-        assert_eq!(log.surplus(NOW, Some(101), Some(10)), Some(5));
+        assert_eq!(surplus(&log, NOW, None, None), None);
+        assert_eq!(surplus(&log, NOW, Some(100), None), None);
+        assert_eq!(surplus(&log, NOW, Some(101), None), Some(2));
+        assert_eq!(surplus(&log, NOW, Some(1000), None), Some(6));
+        assert_eq!(surplus(&log, NOW, None, Some(60)), None);
+        assert_eq!(surplus(&log, NOW, None, Some(59)), Some(2));
+        assert_eq!(surplus(&log, NOW, None, Some(0)), Some(5));
+        assert_eq!(surplus(&log, NOW, Some(101), Some(10)), Some(5));
     }
 
     #[test]
     fn a_large_surplus_is_found_a_part_at_a_time() {
         let mut log = log(&[(1, 100, 2), (4, 9_000_000, 1), (5, 110, 3), (9, 120, 2), (12, 300, 1)]);
         let mut parts = Vec::new();
-        while let Some((upto, runs)) = log.some_surplus(350, Some(200), None, 1) {
+        while let Some((upto, runs)) = log.surplus(350, Some(200), None, 1) {
             log.trim(upto, |_, _| ());
             parts.push((upto, runs));
         }
@@ -187,10 +189,10 @@ mod tests {
     #[test]
     fn a_message_from_a_clock_that_was_ahead_goes_with_those_that_came_after_it() {
         let log = log(&[(1, 100, 2), (4, 9_000_000, 1), (5, 110, 3), (9, 120, 2), (12, 300, 1)]);
-        assert_eq!(log.surplus(350, Some(200), None), Some(8));
-        assert_eq!(log.surplus(350, Some(105), None), Some(2), "what came after it is young");
-        assert_eq!(log.surplus(350, Some(105), Some(50)), Some(6));
-        assert_eq!(log.surplus(350, None, Some(80)), Some(2));
+        assert_eq!(surplus(&log, 350, Some(200), None), Some(8));
+        assert_eq!(surplus(&log, 350, Some(105), None), Some(2), "what came after it is young");
+        assert_eq!(surplus(&log, 350, Some(105), Some(50)), Some(6));
+        assert_eq!(surplus(&log, 350, None, Some(80)), Some(2));
     }
 
     #[test]
@@ -202,7 +204,7 @@ mod tests {
             }
             log
         };
-        assert_eq!(long().surplus(NOW, None, Some(9_990)), None, "only the first is too much");
+        assert_eq!(surplus(&long(), NOW, None, Some(9_990)), None, "only the first is too much");
         assert_eq!(long().places_from(1, 10, 1000), []);
     }
 

@@ -31,7 +31,7 @@ impl Inner {
         for (id, age, name) in logs {
             let state = replica.group.machine();
             let Some(log) = state.machine().queue(id) else { continue };
-            let Some(upto) = log.surplus(now, Some(now.saturating_sub(age)), None) else { continue };
+            let Some((upto, _)) = log.surplus(now, Some(now.saturating_sub(age)), None, usize::MAX) else { continue };
             let count = |last: u64| last.saturating_add(1).saturating_sub(log.first());
             overdue.push(format!("{} of {} in {name}", count(upto), count(log.last())));
         }
