@@ -178,7 +178,7 @@ impl<R: Row> Table<R> {
             // Behind the rows of the page before.
             Some(page) => self.insert_in(page, usize::MAX, row),
             None if self.pages.is_empty() => self.last.push_front(row),
-            None => self.add(0, VecDeque::from([row])),
+            None => self.insert_first(row),
         }
         self.settle();
         None
@@ -299,6 +299,17 @@ impl<R: Row> Table<R> {
             let behind = rows.split_off(page_rows);
             self.add(page + 1, behind);
         }
+    }
+
+    /// Puts a row before all others into the first page: rows that come in reverse would else have a page each.
+    fn insert_first(&mut self, row: R) {
+        self.open(0);
+        if let Some(page) = self.pages.front_mut() {
+            let before = std::mem::replace(&mut page.first, row.clone()).key();
+            self.opened.retain(|key| *key != before);
+            self.opened.push(row.key());
+        }
+        self.insert_in(0, 0, row);
     }
 
     /// Adds a page.

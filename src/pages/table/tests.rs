@@ -230,3 +230,17 @@ fn a_page_whose_first_row_is_removed_and_comes_again_does_not_stay_open() {
     both.check();
     assert_eq!(both.table.pages.iter().filter_map(Page::open_rows).count(), both.table.sizes.open_pages);
 }
+
+#[test]
+fn rows_that_come_in_reverse_share_their_pages() {
+    let mut both = Both::new(None);
+    both.next = 10_000;
+    (0..300).for_each(|_| both.push());
+    for key in (1..10_000).rev() {
+        both.table.insert(Pair { key, value: 1 });
+        both.map.insert(key, 1);
+    }
+    both.check();
+    assert!(both.table.pages.len() < 100, "{} pages", both.table.pages.len());
+    assert!(both.table.pages.iter().filter_map(Page::open_rows).count() <= both.table.sizes.open_pages);
+}
