@@ -101,6 +101,20 @@ impl<R: Row> Table<R> {
         self.find(|row| row.key() < key)
     }
 
+    /// The row with this key, and its place. It looks at one page at most, also for a key that lies between two.
+    #[must_use]
+    pub fn with_key(&self, key: u64) -> Option<(At, R)> {
+        let page = if self.last.front().is_some_and(|row| row.key() <= key) {
+            self.pages.len()
+        } else {
+            self.pages.partition_point(|page| page.first.key() <= key).checked_sub(1)?
+        };
+        self.rows(page, |rows| {
+            let row = rows.binary_search_by_key(&key, R::key).ok()?;
+            Some((At { page, row }, rows.get(row)?.clone()))
+        })
+    }
+
     /// Looks at a row; none behind the last one.
     pub fn look<T>(&self, at: At, look: impl FnOnce(&R) -> T) -> Option<T> {
         self.rows(at.page, |rows| rows.get(at.row).map(look))
@@ -182,6 +196,22 @@ impl<R: Row> Table<R> {
         }
         self.settle();
         None
+    }
+
+    /// Puts the last rows into a page where they are more than so many: only what is in pages is ever packed.
+    pub fn page_last(&mut self, most: usize) {
+        if self.last.len() <= most {
+            return;
+        }
+        let rows = std::mem::take(&mut self.last);
+        self.voids = 0;
+        let pages = self.pages.len();
+        if self.pages.back().is_some_and(|page| page.len() + rows.len() <= self.sizes.page_rows) {
+            self.open(pages - 1).extend(rows);
+        } else {
+            self.add(pages, rows);
+        }
+        self.settle();
     }
 
     /// Changes anything of a row but its key.

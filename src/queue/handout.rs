@@ -75,6 +75,7 @@ impl Handout {
     ) -> Option<Wanted> {
         while let Some(to) = self.with_room.first_key_value().map(|(_, key)| *key) {
             let (number, place) = self.next_ready(queue)?;
+            let holding = queue.holding(number)?;
             let Some(message) = at_hand(place) else { return Some(Wanted { message: number, place }) };
             self.turn += 1;
             let turn = self.turn;
@@ -82,7 +83,6 @@ impl Handout {
                 found.under_way.put(message.len() as u64);
                 found.turn = turn;
             });
-            let holding = Holding { message: number, returns: queue.returns(number) };
             self.hold(holding, to);
             out.push(HandedOut { to, holding, message });
         }
@@ -112,7 +112,7 @@ impl Handout {
     /// Takes one message for a get.
     pub fn take(&mut self, queue: &Queue, key: ConsumerKey) -> Option<Holding> {
         let (message, _) = self.next_ready(queue)?;
-        let holding = Holding { message, returns: queue.returns(message) };
+        let holding = queue.holding(message)?;
         self.hold(holding, key);
         Some(holding)
     }

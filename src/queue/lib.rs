@@ -11,6 +11,7 @@
 //! | `command.rs` | what is replicated, as bytes: requests of nodes, each with commands |
 //! | `shard.rs` | [`ShardMachine`]: the queues of one shard |
 //! | `stored.rs`, `runs.rs` | [`Queue`]: which messages it has, and where in the log they lie |
+//! | `returns.rs` | how often each of them came back |
 //! | `gone.rs` | which queues are gone, so that nothing comes into them again |
 //! | `saved.rs`, `runs/save.rs` | [`SavedShard`]: a shard as it was at a moment, written while it goes on |
 //! | `runs/log.rs` | what is asked of a queue that is a log: by time, from an offset on, what is too old |
@@ -38,6 +39,7 @@ mod numbers;
 mod opened;
 mod partition;
 mod progress;
+mod returns;
 mod routing;
 mod runs;
 mod saved;

@@ -1,12 +1,14 @@
 //! What a queue stores, the same on every replica: which messages there are and where in the log they lie, never the
 //! messages themselves.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use ferrymq_pages::PageStore;
-use ferrymq_wire::{Fields, Malformed, Write};
+use ferrymq_wire::{Fields, Malformed};
 
 use crate::{
+    Holding,
+    returns::Returns,
     runs::{Place, Runs},
     saved::Pieces,
 };
@@ -16,15 +18,14 @@ use crate::{
 #[derive(Debug, Default, Clone)]
 pub struct Queue {
     runs: Runs,
-    /// How often a message was handed out and came back, where it did.
-    returns: BTreeMap<u64, u32>,
+    returns: Returns,
     /// The last message that has left alone. Not saved: where it counts, the gap that it has left tells it.
     passed: u64,
 }
 
 impl Queue {
     pub(crate) fn new(pages: Option<Arc<dyn PageStore>>) -> Self {
-        Self { runs: Runs::new(pages), ..Self::default() }
+        Self { runs: Runs::new(pages.clone()), returns: Returns::new(pages), passed: 0 }
     }
 
     /// Messages, handed out ones too.
@@ -66,7 +67,14 @@ impl Queue {
     /// How often a message was handed out and came back.
     #[must_use]
     pub fn returns(&self, number: u64) -> u32 {
-        self.returns.get(&number).copied().unwrap_or(0)
+        self.returns.get(number)
+    }
+
+    /// A message as it is handed out now. None where a page is lost that may have said that it came back: it would not be
+    /// marked. The process ends for that, and the next leader hands it out.
+    pub(crate) fn holding(&self, message: u64) -> Option<Holding> {
+        let returns = self.returns(message);
+        (returns > 0 || !self.returns.is_broken()).then_some(Holding { message, returns })
     }
 
     /// The last message that has left the queue other than with all before it, as far as is known: those before it that are
@@ -148,18 +156,14 @@ impl Queue {
     pub(crate) fn remove(&mut self, number: u64) -> Option<u64> {
         let entry = self.runs.remove(number)?;
         self.passed = self.passed.max(number);
-        if !self.returns.is_empty() {
-            self.returns.remove(&number);
-        }
+        self.returns.set(number, 0);
         Some(entry)
     }
 
     /// Removes all messages up to a number, and tells of each entry how many of its messages went.
     pub(crate) fn trim(&mut self, upto: u64, went: impl FnMut(u64, u32)) {
         self.runs.trim(upto, went);
-        if !self.returns.is_empty() {
-            self.returns = self.returns.split_off(&upto.saturating_add(1));
-        }
+        self.returns.trim(upto);
     }
 
     pub(crate) fn count_return(&mut self, number: u64, before: u32) -> bool {
@@ -168,20 +172,14 @@ impl Queue {
         }
         // Returned twice by who held it once, it came back once.
         if self.returns(number) == before {
-            self.returns.insert(number, before.saturating_add(1));
+            self.returns.set(number, before.saturating_add(1));
         }
         true
     }
 
     pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
         self.runs.save(out)?;
-        out.fields().write_u64(self.returns.len() as u64);
-        for (number, returns) in &self.returns {
-            out.fields().write_u64(*number);
-            out.fields().write_u32(*returns);
-            out.pass_on()?;
-        }
-        Ok(())
+        self.returns.save(out)
     }
 
     pub(crate) fn restore(
@@ -189,11 +187,8 @@ impl Queue {
         format: u8,
         pages: Option<Arc<dyn PageStore>>,
     ) -> Result<Self, Malformed> {
-        let runs = Runs::restore(from, format, pages)?;
-        let mut returns = BTreeMap::new();
-        for _ in 0..from.u64("returns")? {
-            returns.insert(from.u64("number")?, from.u32("returns")?);
-        }
+        let runs = Runs::restore(from, format, pages.clone())?;
+        let returns = Returns::restore(from, pages)?;
         Ok(Self { passed: runs.last_gap(), runs, returns })
     }
 }
@@ -203,7 +198,21 @@ mod tests {
     use ferrymq_wire::Reader;
 
     use super::*;
-    use crate::{Handout, saved};
+    use crate::{ConsumerKey, Handout, fixture::Losing, saved};
+
+    #[test]
+    fn returns_leave_the_memory_and_no_message_is_handed_out_unmarked_where_they_are_lost() {
+        let pages = Arc::new(Losing::default());
+        let mut queue = Queue::new(Some(pages.clone()));
+        // They are one run, which stays in memory.
+        for ordinal in 0..100_000 {
+            let number = queue.push(Place { entry: 1, ordinal }, 0, 1);
+            assert!(queue.count_return(number, 0));
+        }
+        assert_eq!((queue.returns(100_000), pages.is_broken()), (1, false));
+        assert_eq!(Handout::default().take(&queue, ConsumerKey { node: 1, consumer: 1 }), None);
+        assert!(pages.is_broken(), "the first returns were asked of the store");
+    }
 
     #[test]
     fn what_was_handed_out_before_one_that_was_settled_is_known_from_a_saved_state_too() {

@@ -81,6 +81,7 @@ enum Act {
     Remove(u16),
     PopFront(u16),
     LeaveOutFront,
+    PageLast(usize),
     /// Keeps keys that this does not divide.
     Retain(u64),
 }
@@ -93,6 +94,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => any::<u16>().prop_map(Act::Remove),
         2 => (0..600_u16).prop_map(Act::PopFront),
         2 => Just(Act::LeaveOutFront),
+        2 => (0..4_usize).prop_map(Act::PageLast),
         1 => (2..9_u64).prop_map(Act::Retain),
     ]
 }
@@ -159,6 +161,7 @@ impl Both {
                 }
             }
             Act::LeaveOutFront => self.table.leave_out_front(),
+            Act::PageLast(most) => self.table.page_last(most),
             Act::Retain(number) => {
                 self.table.retain(|row| row.key % number != 0);
                 self.map.retain(|key, _| key % number != 0);
@@ -181,6 +184,10 @@ impl Both {
             let found = self.table.iter_from(self.table.find_key(key)).find(|row| !row.is_void());
             let expected = live.iter().copied().find(|(other, _)| *other >= key);
             assert_eq!(found.map(|row| (row.key, row.value)), expected);
+            for key in [key, expected.map_or(0, |(next, _)| next)] {
+                let value = self.table.with_key(key).map_or(0, |(_, row)| row.value);
+                assert_eq!(value, self.map.get(&key).copied().unwrap_or(0));
+            }
         }
     }
 }
