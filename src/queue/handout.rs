@@ -5,16 +5,14 @@
 //! that ends (settled, returned, purged), it ends in `Handout::let_go`.
 
 mod consumers;
+mod returned;
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
 
-use self::consumers::Attached;
 pub use self::consumers::Consumer;
+use self::{consumers::Attached, returned::Returned};
 use crate::{ConsumerKey, Holding, Place, Queue, holdings::Holdings};
 
 /// Holds what is not to be handed out.
@@ -46,7 +44,7 @@ pub struct Handout {
     /// Messages before this one are held, or were returned, or are gone or going.
     cursor: u64,
     /// Messages before the cursor that are ready again.
-    returned: BTreeSet<u64>,
+    returned: Returned,
     holdings: Holdings,
     consumers: BTreeMap<ConsumerKey, Attached>,
     /// Consumers that have room: by priority, the highest first; among equals, whoever was served longest ago first.
@@ -149,26 +147,23 @@ impl Handout {
         // What was held when an earlier leader began with this may be ready by now, and the cursor passes it.
         let spared = std::iter::successors(queue.next(self.cursor), |message| queue.next(message + 1));
         let ready = spared.take_while(|message| *message < from).filter(|message| !self.holdings.has(*message));
-        self.returned.extend(ready);
+        ready.for_each(|message| self.returned.insert(message));
         self.cursor = self.cursor.max(next);
         there.retain(|message| !self.holdings.has(*message));
-        there.iter().for_each(|message| {
-            self.returned.remove(message);
-        });
+        there.iter().for_each(|message| self.returned.remove(*message));
         (there, next)
     }
 
     /// A message has left the queue.
     pub fn removed(&mut self, message: u64) {
         self.let_go(message);
-        self.returned.remove(&message);
+        self.returned.remove(message);
     }
 
     /// Messages up to this one have left the queue. One that is held by now was not when an earlier leader had them purged.
     pub fn purged(&mut self, queue: &Queue, upto: u64) {
         let held = self.holdings.messages().filter(|message| *message <= upto);
-        let gone: Vec<u64> =
-            held.chain(self.returned.range(..=upto).copied()).filter(|message| !queue.contains(*message)).collect();
+        let gone: Vec<u64> = held.chain(self.returned.upto(upto)).filter(|message| !queue.contains(*message)).collect();
         gone.into_iter().for_each(|message| self.removed(message));
     }
 
@@ -227,7 +222,7 @@ impl Handout {
 
     /// Somebody holds a message that was ready.
     fn hold(&mut self, holding: Holding, key: ConsumerKey) {
-        self.returned.remove(&holding.message);
+        self.returned.remove(holding.message);
         if holding.message == self.cursor {
             self.cursor += 1;
         }
@@ -244,11 +239,11 @@ impl Handout {
 
     /// The message that is handed out next, and where it lies.
     fn next_ready(&mut self, queue: &Queue) -> Option<(u64, Place)> {
-        while let Some(message) = self.returned.first().copied() {
+        while let Some(message) = self.returned.first() {
             if let Some(place) = queue.place(message) {
                 return Some((message, place));
             }
-            self.returned.remove(&message);
+            self.returned.remove(message);
         }
         loop {
             self.cursor = queue.next(self.cursor)?;

@@ -21,6 +21,7 @@
 //! | `progress.rs` | each node's requests are taken once, and in order |
 //! | `handout.rs`, `holdings.rs` | [`Handout`]: which message is handed out next, and who holds what |
 //! | `handout/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
+//! | `handout/returned.rs` | which messages are ready again |
 //! | `window.rs` | [`Window`]: what may be under way to a consumer; [`UnderWay`]: what is |
 //! | `message.rs` | messages as bytes |
 //! | `routing.rs` | [`Exchange`]: from routing keys to queues |

@@ -1,0 +1,52 @@
+//! Messages that are ready again: a bit for each, as all of a long queue may be.
+
+use std::collections::BTreeMap;
+
+/// A set of numbers.
+#[derive(Debug, Default)]
+pub(super) struct Returned {
+    /// By the number, divided by 64. None is 0.
+    words: BTreeMap<u64, u64>,
+}
+
+impl Returned {
+    pub(super) fn insert(&mut self, message: u64) {
+        *self.words.entry(message / 64).or_default() |= 1_u64 << (message % 64);
+    }
+
+    pub(super) fn remove(&mut self, message: u64) {
+        let Some(word) = self.words.get_mut(&(message / 64)) else { return };
+        *word &= !(1_u64 << (message % 64));
+        if *word == 0 {
+            self.words.remove(&(message / 64));
+        }
+    }
+
+    pub(super) fn first(&self) -> Option<u64> {
+        self.words.first_key_value().map(|(index, word)| *index * 64 + u64::from(word.trailing_zeros()))
+    }
+
+    /// Those up to this one, in order.
+    pub(super) fn upto(&self, last: u64) -> impl Iterator<Item = u64> {
+        let all = self.words.iter().flat_map(|(&index, &word)| {
+            (0..64_u64).filter(move |bit| (word >> *bit) & 1 == 1).map(move |bit| index * 64 + bit)
+        });
+        all.take_while(move |message| *message <= last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_that_are_ready_again_take_a_bit_each() {
+        let mut returned = Returned::default();
+        (60..6400).rev().for_each(|message| returned.insert(message));
+        assert_eq!((returned.words.len(), returned.first()), (100, Some(60)));
+        [60, 62, 64, 9000].into_iter().for_each(|message| returned.remove(message));
+        assert_eq!(returned.upto(66).collect::<Vec<_>>(), [61, 63, 65, 66]);
+        (0..6399).for_each(|message| returned.remove(message));
+        assert_eq!((returned.words.len(), returned.first()), (1, Some(6399)));
+    }
+}
