@@ -63,6 +63,15 @@ impl<R> Table<R> {
         self.store.as_ref().is_some_and(|store| store.is_broken())
     }
 
+    /// Pages whose rows are in memory as they are: those that are open, and the cold one that was looked at last.
+    #[must_use]
+    pub fn unpacked_pages(&self) -> usize {
+        let looked = self.looked.take();
+        let pages = self.opened.len() + usize::from(looked.is_some());
+        self.looked.set(looked);
+        pages
+    }
+
     /// An empty table whose pages go where this one's go.
     #[must_use]
     pub fn emptied(&self) -> Self {
@@ -239,7 +248,7 @@ impl<R: Row> Table<R> {
             let rows = self.open(at.page);
             let removed = rows.remove(at.row);
             if rows.is_empty() {
-                self.pages.remove(at.page);
+                self.remove_page(at.page);
             }
             self.settle();
             return removed;
@@ -269,7 +278,7 @@ impl<R: Row> Table<R> {
             if !rows.is_empty() {
                 return;
             }
-            self.pages.pop_front();
+            self.remove_page(0);
         }
         while self.last.front().is_some_and(Row::is_void) {
             self.last.pop_front();
@@ -290,6 +299,12 @@ impl<R: Row> Table<R> {
         self.last.retain(is);
         self.voids = self.last.iter().filter(|row| row.is_void()).count();
         self.shrink();
+    }
+
+    /// Packs all pages. The last rows stay as they are.
+    pub fn close(&mut self) {
+        self.looked.take();
+        self.pack_beyond(0);
     }
 
     /// Looks at the rows of a page, or behind the pages at the last rows.
@@ -350,9 +365,20 @@ impl<R: Row> Table<R> {
         }
     }
 
-    /// Packs pages, those that were opened first, until no more are open than may be.
+    fn remove_page(&mut self, at: usize) {
+        if let Some(page) = self.pages.remove(at) {
+            self.opened.retain(|key| *key != page.first.key());
+        }
+    }
+
+    /// Packs pages until no more are open than may be.
     fn settle(&mut self) {
-        while self.opened.len() > self.sizes.open_pages {
+        self.pack_beyond(self.sizes.open_pages);
+    }
+
+    /// Packs pages, those that were opened first, until no more than so many are open.
+    fn pack_beyond(&mut self, most: usize) {
+        while self.opened.len() > most {
             let key = self.opened.remove(0);
             let at = self.pages.partition_point(|page| page.first.key() < key);
             let Some(page) = self.pages.get_mut(at).filter(|page| page.first.key() == key) else { continue };

@@ -12,6 +12,7 @@
 //! | `shard.rs` | [`ShardMachine`]: the queues of one shard |
 //! | `stored.rs`, `runs.rs` | [`Queue`]: which messages it has, and where in the log they lie |
 //! | `returns.rs` | how often each of them came back |
+//! | `open_pages.rs` | the queues of a shard together have few pages open |
 //! | `gone.rs` | which queues are gone, so that nothing comes into them again |
 //! | `saved.rs`, `runs/save.rs` | [`SavedShard`]: a shard as it was at a moment, written while it goes on |
 //! | `runs/log.rs` | what is asked of a queue that is a log: by time, from an offset on, what is too old |
@@ -37,6 +38,7 @@ mod handout;
 mod holdings;
 mod message;
 mod numbers;
+mod open_pages;
 mod opened;
 mod partition;
 mod progress;

@@ -112,6 +112,14 @@ impl Returns {
         self.messages > 0 && self.blocks.is_broken()
     }
 
+    pub(crate) fn unpacked_pages(&self) -> usize {
+        self.blocks.unpacked_pages()
+    }
+
+    pub(crate) fn close_pages(&mut self) {
+        self.blocks.close();
+    }
+
     pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
         out.fields().write_u64(self.messages);
         for block in self.blocks.iter() {

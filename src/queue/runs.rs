@@ -256,6 +256,14 @@ impl Runs {
         self.filling.filter(|(last, _)| *last == entry).map_or(0, |(_, used)| used)
     }
 
+    pub(crate) fn unpacked_pages(&self) -> usize {
+        self.runs.unpacked_pages()
+    }
+
+    pub(crate) fn close_pages(&mut self) {
+        self.runs.close();
+    }
+
     /// The run with this message, or the one that follows.
     fn find(&self, number: u64) -> At {
         // What is settled is mostly at the front.

@@ -15,6 +15,7 @@ use crate::{
     command::{decode_request, encode_outcomes},
     entries::Entries,
     gone::{Gone, restore_queues},
+    open_pages::OpenPages,
     opened::{self, Commands},
     progress::{Progress, Turn},
     runs::Place,
@@ -116,6 +117,7 @@ pub struct ShardMachine {
     clearing: VecDeque<(QueueId, Queue)>,
     /// Where pages of long queues go.
     pages: Option<Arc<dyn PageStore>>,
+    open_pages: OpenPages,
     is_outgrown: bool,
 }
 
@@ -293,6 +295,7 @@ impl ShardMachine {
                     }
                     is_there
                 });
+                self.open_pages.changed(queue, &mut self.queues);
             }
             Command::Create { queue } => {
                 self.made(queue);
@@ -352,6 +355,7 @@ impl ShardMachine {
             }
             true
         });
+        self.open_pages.changed(queue, &mut self.queues);
     }
 
     fn purge(&mut self, queue: QueueId, upto: u64, except: &Numbers, effects: &mut Effects) {
@@ -377,6 +381,7 @@ impl ShardMachine {
                 effects.freed.push(entry);
             }
         }
+        self.open_pages.changed(queue, &mut self.queues);
         effects.happened.push(Effect::Purged { queue, upto });
     }
 
@@ -389,13 +394,16 @@ impl ShardMachine {
                 effects.freed.push(entry);
             }
         });
+        self.open_pages.changed(queue, &mut self.queues);
         effects.happened.push(Effect::Purged { queue, upto });
     }
 
     fn delete(&mut self, queue: QueueId, effects: &mut Effects) {
         self.gone.add(queue);
         self.passing.remove(&queue);
-        let Some(removed) = self.queues.remove(&queue) else { return };
+        let Some(mut removed) = self.queues.remove(&queue) else { return };
+        // It may wait long for its turn, and its pages are counted no more.
+        removed.close_pages();
         self.clearing.push_back((queue, removed));
         effects.happened.push(Effect::Deleted { queue });
     }

@@ -177,6 +177,17 @@ impl Queue {
         true
     }
 
+    /// Pages whose rows are in memory as they are.
+    pub(crate) fn unpacked_pages(&self) -> usize {
+        self.runs.unpacked_pages() + self.returns.unpacked_pages()
+    }
+
+    /// Packs all pages, which changes nothing of what the queue has.
+    pub(crate) fn close_pages(&mut self) {
+        self.runs.close_pages();
+        self.returns.close_pages();
+    }
+
     pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
         self.runs.save(out)?;
         self.returns.save(out)
@@ -189,7 +200,10 @@ impl Queue {
     ) -> Result<Self, Malformed> {
         let runs = Runs::restore(from, format, pages.clone())?;
         let returns = Returns::restore(from, pages)?;
-        Ok(Self { passed: runs.last_gap(), runs, returns })
+        let mut queue = Self { passed: runs.last_gap(), runs, returns };
+        // Its shard counts only those that are opened from now on.
+        queue.close_pages();
+        Ok(queue)
     }
 }
 

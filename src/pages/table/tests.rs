@@ -82,6 +82,7 @@ enum Act {
     PopFront(u16),
     LeaveOutFront,
     PageLast(usize),
+    Close,
     /// Keeps keys that this does not divide.
     Retain(u64),
 }
@@ -95,6 +96,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => (0..600_u16).prop_map(Act::PopFront),
         2 => Just(Act::LeaveOutFront),
         2 => (0..4_usize).prop_map(Act::PageLast),
+        1 => Just(Act::Close),
         1 => (2..9_u64).prop_map(Act::Retain),
     ]
 }
@@ -162,6 +164,10 @@ impl Both {
             }
             Act::LeaveOutFront => self.table.leave_out_front(),
             Act::PageLast(most) => self.table.page_last(most),
+            Act::Close => {
+                self.table.close();
+                assert_eq!(self.table.unpacked_pages(), 0);
+            }
             Act::Retain(number) => {
                 self.table.retain(|row| row.key % number != 0);
                 self.map.retain(|key, _| key % number != 0);
@@ -178,6 +184,7 @@ impl Both {
             self.table.iter().filter(|row| !row.is_void()).map(|row| (row.key, row.value)).collect();
         let live = self.live();
         assert_eq!(rows, live);
+        assert_eq!(self.table.opened.len(), self.table.pages.iter().filter_map(Page::open_rows).count());
         let last = self.table.last_that(|row| !row.is_void()).map(|row| (row.key, row.value));
         assert_eq!(last, live.last().copied());
         for key in [0, self.next / 3, self.next / 2, self.next, self.next + 1] {

@@ -7,6 +7,7 @@ use super::*;
 use crate::{
     CommandWriter, Request, encode_request,
     fixture::{Losing, message, restored, written},
+    open_pages::OPEN_PAGES,
 };
 
 const QUEUE: QueueId = QueueId::MIN;
@@ -351,4 +352,26 @@ fn a_restored_state_goes_on_where_the_saved_one_was() {
     assert_eq!(effects.happened, [Effect::Enqueued { queue: QUEUE, first: 3, count: 1 }]);
     assert_eq!(shard.machine.queue(QUEUE).unwrap().len(), 2);
     assert_eq!(shard.body(1).as_deref(), Some("m1"));
+}
+
+#[test]
+fn the_queues_of_a_shard_together_have_few_pages_open() {
+    let queues = || (1..=40).filter_map(QueueId::new);
+    let unpacked = |machine: &ShardMachine| machine.queues().map(|(_, queue)| queue.unpacked_pages()).sum::<usize>();
+    let mut shard = Shard::new();
+    for _ in 0..2000 {
+        shard.write(|commands| queues().for_each(|queue| commands.enqueue(queue, &message("m"))));
+    }
+    let settled: Vec<u64> = (50..2000).step_by(100).collect();
+    let held: Vec<Holding> = settled.iter().map(|number| Holding { message: number + 1, returns: 0 }).collect();
+    shard.write(|commands| queues().for_each(|queue| commands.accept(queue, &settled)));
+    assert!((1..=OPEN_PAGES).contains(&unpacked(&shard.machine)));
+    shard.write(|commands| queues().for_each(|queue| commands.requeue(queue, 1, &held)));
+    assert!((1..=OPEN_PAGES).contains(&unpacked(&shard.machine)));
+    let again = restored(&shard.machine);
+    assert_eq!(unpacked(&again), 0);
+    assert!(written(&again.save()) == written(&shard.machine.save()));
+    for (_, queue) in shard.machine.queues() {
+        assert_eq!((queue.len(), queue.next(50), queue.returns(51), queue.returns(52)), (1980, Some(51), 1, 0));
+    }
 }
