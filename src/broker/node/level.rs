@@ -8,8 +8,8 @@
 //! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
-//! that raises it once every broker is there and supports the new one. Levels 2 to 4 are not raised to for their own sake: 2 and 4
-//! come with the first command that needs them, and level 3 with the first queue that may, also straight from level 1. What is new
+//! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
+//! sake, so that the others keep their way back: each says in [`Reached::of`] how it comes, also straight from level 1. What is new
 //! belongs to a new level, and is not written before the cluster has that:
 //!
 //! - a command of the catalogue says its own in `Command::level`;
@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::{Inner, requests::ATTEMPT};
 use crate::{
-    catalogue::{CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN},
+    catalogue::{Catalogue, CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN},
     link::Hello,
     refusal::unavailable,
 };
@@ -40,6 +40,36 @@ const FIRST_LEVEL: u32 = 1;
 /// Why a broker does not go on that met what it does not know.
 pub(crate) const OUTGROWN: &str =
     "this broker is too old: a newer version wrote what it does not know; start it with that version, or a later one";
+
+/// How a cluster comes to a level, once every broker is there and supports it. It brings those below it along.
+enum Reached {
+    /// The catalogue's leader raises it.
+    AtOnce,
+    /// The catalogue's leader raises it where this holds.
+    Where(fn(&Catalogue) -> bool),
+    /// The first command that needs it raises the cluster as it is applied.
+    ByCommand,
+}
+
+impl Reached {
+    /// A new level says it here.
+    fn of(level: u32) -> Self {
+        match level {
+            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN => Self::ByCommand,
+            LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
+            _ => Self::AtOnce,
+        }
+    }
+
+    /// Whether the leader of this catalogue is to raise the cluster to it.
+    fn is_due(&self, catalogue: &Catalogue) -> bool {
+        match self {
+            Self::AtOnce => true,
+            Self::Where(holds) => holds(catalogue),
+            Self::ByCommand => false,
+        }
+    }
+}
 
 impl Command {
     /// The level that a cluster must have before this is written, or gets by it. A new one says it here.
@@ -66,8 +96,7 @@ impl Inner {
     /// Refuses a command that another broker may not know.
     pub(super) fn may_write(&self, command: &Command) -> Result<(), Refusal> {
         let level = command.level();
-        let raises = matches!(level, LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN);
-        if level == 0 || level <= self.level() || (raises && self.all_support(level)) {
+        if level == 0 || self.may_use(level) {
             return Ok(());
         }
         Err(unavailable(
@@ -77,7 +106,12 @@ impl Inner {
 
     /// Whether shards without queues may go: the cluster has the level for that, or can get it now.
     pub(super) fn may_remove_shards(&self) -> bool {
-        self.level() >= LEVEL_OF_REMOVAL || self.all_support(LEVEL_OF_REMOVAL)
+        self.may_use(LEVEL_OF_REMOVAL)
+    }
+
+    /// Whether a command of this level may be written: the cluster has that, or can get it by the command now.
+    pub(super) fn may_use(&self, level: u32) -> bool {
+        level <= self.level() || (matches!(Reached::of(level), Reached::ByCommand) && self.all_support(level))
     }
 
     /// Whether every node is there, and supports this level. Also one that was removed, while it votes in the catalogue: it would
@@ -102,11 +136,11 @@ impl Inner {
 
     /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the new one.
     pub(super) async fn raise_level(&self) {
-        let known = self.catalogue(|catalogue| (catalogue.is_formed(), catalogue.level, catalogue.wants_renewal));
-        let Ok((true, level, wants_renewal)) = known else { return };
-        // A cluster that needs none of levels 2 to 4 keeps its way back to the version before.
-        let needs_renewal = wants_renewal && level < LEVEL_OF_RENEWAL;
-        let to = if needs_renewal { LEVEL_OF_RENEWAL } else { level.max(LEVEL_OF_RESTORING_AGAIN) + 1 };
+        let next = self.catalogue(|catalogue| {
+            let mut higher = catalogue.level.max(FIRST_LEVEL).saturating_add(1)..=self.settings.level;
+            higher.find(|level| Reached::of(*level).is_due(catalogue)).filter(|_| catalogue.is_formed())
+        });
+        let Ok(Some(to)) = next else { return };
         let leads = self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading);
         if !leads || !self.all_support(to) {
             return;
