@@ -24,8 +24,10 @@ const ALL_MADE: u8 = 11;
 const RENEW: u8 = 12;
 /// From level 3 on.
 const PASSING_IN: u8 = 13;
+/// From level 5 on.
+const SKIP: u8 = 14;
 /// The last that this version knows. Whoever writes a new one asks for the cluster's level first.
-const LAST: u8 = PASSING_IN;
+const LAST: u8 = SKIP;
 
 /// Commands of one node for one shard. A node numbers its requests to a shard, so that one that is sent again after a
 /// change of leader takes effect once, and none takes effect before an earlier one.
@@ -226,6 +228,13 @@ pub enum Command {
         /// The last that goes.
         upto: u64,
     },
+    /// A log, which is made where it is not there yet, gives no new message a number up to this one. What it has stays.
+    Skip {
+        /// The log.
+        queue: QueueId,
+        /// The last number that is left out; it is brought into [`SKIPPED_TO`](crate::SKIPPED_TO).
+        upto: u64,
+    },
     /// A newer version wrote this, and whatever follows it.
     Unknown,
 }
@@ -259,6 +268,7 @@ impl Command {
             ALL_MADE => Self::AllMade { upto: queue },
             PURGE => Self::Purge { queue, upto: from.u64("upto")?, except: Numbers::decode(from)? },
             TRIM => Self::Trim { queue, upto: from.u64("upto")? },
+            SKIP => Self::Skip { queue, upto: from.u64("upto")? },
             value => return Err(Malformed::Unknown { field: "command", value: value.into() }),
         })
     }
@@ -383,6 +393,12 @@ impl CommandWriter {
     /// The oldest messages of a log go, up to this number.
     pub fn trim(&mut self, queue: QueueId, upto: u64) {
         self.head(TRIM, queue);
+        self.out.write_u64(upto);
+    }
+
+    /// A log gives no new message a number up to this one.
+    pub fn skip(&mut self, queue: QueueId, upto: u64) {
+        self.head(SKIP, queue);
         self.out.write_u64(upto);
     }
 

@@ -4,9 +4,13 @@
 mod log;
 mod save;
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use ferrymq_pages::{At, PageStore, Row, Table, Unpacker, put_number, put_signed};
+
+/// The numbers that a log may skip to. No queue counts as far as the first by itself: that takes 35 years at a million messages a
+/// second. Behind the last there is room to count on.
+pub const SKIPPED_TO: RangeInclusive<u64> = RangeInclusive::new(1 << 50, 1 << 61);
 
 /// Where a message lies: it is the one with this ordinal among those that the entry put into its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +167,9 @@ impl Runs {
         self.live += 1;
         self.bytes += bytes;
         self.filling = Some((place.entry, place.ordinal + 1));
-        match self.runs.last_mut().filter(|run| run.place.entry == place.entry && run.gone.is_none() && run.live > 0) {
+        let number = self.last;
+        let before = self.runs.last_mut().filter(|run| run.place.entry == place.entry && run.end() == number);
+        match before.filter(|run| run.gone.is_none() && run.live > 0) {
             Some(run) => {
                 run.count += 1;
                 run.live += 1;
@@ -215,7 +221,8 @@ impl Runs {
     /// The last message that has gone while one before it is there; 0 where there is none. Goes through all runs where there is one.
     pub(crate) fn last_gap(&self) -> u64 {
         let (mut gap, mut end) = (0, self.first());
-        if end + self.live > self.last {
+        // What a log has skipped was never there, and none of its messages goes before an older one.
+        if end + self.live > self.last || self.last >= *SKIPPED_TO.start() {
             return 0;
         }
         for run in self.runs.iter().filter(|run| run.live > 0) {

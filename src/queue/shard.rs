@@ -318,6 +318,11 @@ impl ShardMachine {
             Command::AllMade { upto } => self.gone.all_made(upto),
             Command::Purge { queue, upto, except } => self.purge(queue, upto, &except, effects),
             Command::Trim { queue, upto } => self.trim(queue, upto, effects),
+            Command::Skip { queue, upto } => {
+                if let Some(log) = self.made(queue) {
+                    log.skip(upto);
+                }
+            }
             Command::Unknown => self.is_outgrown = true,
         }
     }

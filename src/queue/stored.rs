@@ -46,7 +46,7 @@ impl Queue {
         self.runs.bytes()
     }
 
-    /// Number of the last message that there ever was; 0 where there was none.
+    /// Number of the last message that there ever was, or the last that was skipped; 0 where there was none.
     #[must_use]
     pub fn last(&self) -> u64 {
         self.runs.last()
@@ -133,6 +133,16 @@ impl Queue {
     #[must_use]
     pub fn surplus(&self, now: u64, before: Option<u64>, bytes: Option<u64>, most: usize) -> Option<(u64, usize)> {
         self.runs.surplus(now, before, bytes, most)
+    }
+
+    /// How many messages go with such a surplus. Goes through them.
+    #[must_use]
+    pub fn len_upto(&self, upto: u64) -> u64 {
+        self.runs.len_upto(upto)
+    }
+
+    pub(crate) fn skip(&mut self, upto: u64) {
+        self.runs.skip(upto);
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, u32)> {

@@ -2,7 +2,7 @@
 
 use ferrymq_pages::At;
 
-use super::{Place, Run, Runs};
+use super::{Place, Run, Runs, SKIPPED_TO};
 
 impl Runs {
     /// The first message that there is; where there is none, the next one that there will be.
@@ -88,6 +88,16 @@ impl Runs {
         }
         // The bytes of a page that is lost were not taken off: others would go in their place, on every replica.
         upto.filter(|_| !self.runs.is_broken())
+    }
+
+    /// How many messages the runs have that end with this one or before it.
+    pub(crate) fn len_upto(&self, upto: u64) -> u64 {
+        self.runs.iter().take_while(|run| run.end() - 1 <= upto).map(|run| u64::from(run.live)).sum()
+    }
+
+    /// No new message gets a number up to this one.
+    pub(crate) fn skip(&mut self, upto: u64) {
+        self.last = self.last.max(upto.clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end()));
     }
 
     /// Removes all messages up to a number, and tells of each entry how many of its messages went.

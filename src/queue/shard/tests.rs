@@ -375,3 +375,26 @@ fn the_queues_of_a_shard_together_have_few_pages_open() {
         assert_eq!((queue.len(), queue.next(50), queue.returns(51), queue.returns(52)), (1980, Some(51), 1, 0));
     }
 }
+
+#[test]
+fn a_log_that_skips_numbers_keeps_what_it_has_and_is_read_across_them() {
+    let (mut shard, upto) = (Shard::new(), *crate::SKIPPED_TO.start() + 7);
+    shard.write(|commands| {
+        commands.enqueue(QUEUE, &message("before"));
+        commands.skip(QUEUE, upto);
+        commands.enqueue(QUEUE, &message("behind"));
+    });
+    // It never goes back.
+    shard.write(|commands| commands.skip(QUEUE, upto));
+    shard.write(put("last"));
+    shard.machine = restored(&shard.machine);
+    let log = shard.machine.queue(QUEUE).unwrap();
+    let from = |number: u64| -> Vec<Option<String>> {
+        log.places_from(number, 10, 1000).into_iter().map(|(found, _)| shard.body(found)).collect()
+    };
+    let all = ["before", "behind", "last"].map(|body| Some(body.to_owned()));
+    assert_eq!(from(1), all);
+    assert_eq!(from(500), all[1..]);
+    assert_eq!((log.last(), log.len(), log.len_upto(upto + 1)), (upto + 2, 3, 2));
+    assert_eq!(log.passed(), 0, "a new leader would take the first for one that was handed out");
+}

@@ -32,8 +32,7 @@ impl Inner {
             let state = replica.group.machine();
             let Some(log) = state.machine().queue(id) else { continue };
             let Some((upto, _)) = log.surplus(now, Some(now.saturating_sub(age)), None, usize::MAX) else { continue };
-            let count = |last: u64| last.saturating_add(1).saturating_sub(log.first());
-            overdue.push(format!("{} of {} in {name}", count(upto), count(log.last())));
+            overdue.push(format!("{} of {} in {name}", log.len_upto(upto), log.len()));
         }
         if overdue.is_empty() {
             return None;
