@@ -25,7 +25,7 @@ pub enum LogPosition {
     Last,
     /// At what comes from now on.
     Next,
-    /// At this offset; where there is none, at the one of those that there are which is nearest.
+    /// At this offset; where no message has it, at the first one behind it, or at the end of the log.
     Offset(u64),
     /// At the first message that was stored at this time (milliseconds since 1970) or after it.
     Time(u64),

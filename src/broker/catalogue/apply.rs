@@ -85,6 +85,7 @@ impl Catalogue {
             Command::GoOnWith { cluster_id, nodes } => self.go_on_with(cluster_id, &nodes),
             Command::DrainWithoutUnused { ordinal } => self.drain_without_unused(ordinal),
             Command::RestoreAgain { shard } => self.restore_again(shard),
+            Command::SkipOffsets { shard, upto } => self.skip_offsets(shard, upto),
         }
     }
 

@@ -90,6 +90,8 @@ pub(crate) enum Command {
     FormOfParts { digest: String, length: u64, formation: Box<RestoredFormation> },
     /// No majority can come back of a shard that is not restored yet: it is made of the archive again. Raises the cluster to its level.
     RestoreAgain { shard: u32 },
+    /// The logs of a shard may lose their ends: they give no new message a number up to this one. Raises the cluster to its level.
+    SkipOffsets { shard: u32, upto: u64 },
 }
 
 /// What a change answered.

@@ -315,6 +315,7 @@ impl Catalogue {
 
     /// A queue is gone.
     pub(super) fn forget_log(&mut self, host: &str, name: &str, id: QueueId) {
+        self.skipped.remove(&id.get());
         if self.logs.queues.remove(&id.get()).is_some() {
             self.index_partition(host, name);
         }

@@ -111,7 +111,7 @@ impl Catalogue {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::{collections::BTreeMap, sync::atomic::AtomicU32};
 
     use ferrymq_queue::QueueId;
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
     use crate::catalogue::{BindingRecord, CatalogueMachine, Command, NodeRecord, Routed};
 
-    fn of(nodes: u32, default_mirrors: u8) -> Catalogue {
+    pub(in crate::catalogue) fn of(nodes: u32, default_mirrors: u8) -> Catalogue {
         let mut catalogue = Catalogue::default();
         let node = |ordinal| NodeRecord {
             ordinal,

@@ -32,6 +32,8 @@ const VERSION_WITH_LEVEL: u8 = 7;
 const VERSION_WITH_GIVEN_UP: u8 = 8;
 /// A snapshot of a cluster that is not formed yet, with parts of the catalogue that it is to begin with: they follow those shards.
 const VERSION_WITH_PARTS: u8 = 9;
+/// A snapshot with logs that skip offsets: they stand in the place of those parts, which a formed cluster has none of.
+const VERSION_WITH_SKIPPED: u8 = 10;
 
 /// The highest numbers of a snapshot. None was ever counted so far; what is counted on from there has room.
 const MAX_NUMBER: u64 = 1 << 62;
@@ -119,6 +121,9 @@ impl CatalogueMachine {
         let saved = if let Some(parts) = &self.catalogue.parts {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up, parts);
             postcard::to_extend(&all, vec![VERSION_WITH_PARTS])
+        } else if !self.catalogue.skipped.is_empty() {
+            let all = (records, logs, draining, users, restoration, heirs, level, given_up, &self.catalogue.skipped);
+            postcard::to_extend(&all, vec![VERSION_WITH_SKIPPED])
         } else if !given_up.is_empty() {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up);
             postcard::to_extend(&all, vec![VERSION_WITH_GIVEN_UP])
@@ -159,7 +164,7 @@ impl CatalogueMachine {
 pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
     let Some((version, bytes)) = snapshot.split_first() else { return Err("the catalogue's snapshot is empty".into()) };
     let (mut heirs, mut level, mut given_up) = (BTreeMap::new(), 0, BTreeSet::new());
-    let mut parts = None;
+    let (mut parts, mut skipped) = (None, BTreeMap::new());
     let read =
         match *version {
             VERSION => postcard::from_bytes(bytes)
@@ -188,6 +193,10 @@ pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
                 (heirs, level, given_up, parts) = (saved, raised_to, left, Some(come));
                 others
             }),
+            VERSION_WITH_SKIPPED => postcard::from_bytes(bytes).map(|(others, saved, raised_to, left, of_logs)| {
+                (heirs, level, given_up, skipped) = (saved, raised_to, left, of_logs);
+                others
+            }),
             _ => return Err(OUTGROWN.into()),
         };
     let (records, logs, draining, users, restoration): (Records, LogRecords, _, _, _) =
@@ -199,7 +208,7 @@ pub(super) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
         return Err("the catalogue's snapshot has numbers that cannot be counted on from".into());
     }
     let mut catalogue = Catalogue::of(records, logs, draining, users);
-    (catalogue.restoration, catalogue.heirs) = (restoration, heirs);
+    (catalogue.restoration, catalogue.heirs, catalogue.skipped) = (restoration, heirs, skipped);
     (catalogue.level, catalogue.given_up, catalogue.parts) = (level, given_up, parts);
     Ok(catalogue)
 }

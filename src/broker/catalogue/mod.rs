@@ -14,6 +14,7 @@
 //! | `mirrors.rs` | whether a topic gets, and has, the mirrors that it asks for |
 //! | `users.rs` | users that are declared, and what they may do |
 //! | `logs.rs` | queues that are logs, and the partitions of topics |
+//! | `offsets.rs` | the offsets that logs skip, as they may have lost their ends |
 //! | `restoration.rs` | a cluster that begins with what another one had |
 //! | `parts.rs` | that one's catalogue, where it is too large for one command |
 //! | `machine.rs` | the catalogue as a replicated machine |
@@ -26,6 +27,7 @@ mod logs;
 mod lost;
 mod machine;
 mod mirrors;
+mod offsets;
 mod parts;
 mod placement;
 #[cfg(test)]
@@ -41,6 +43,7 @@ pub(crate) use command::{Answer, Command, Denied};
 pub(crate) use declared::Declared;
 pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub(crate) use machine::CatalogueMachine;
+pub(crate) use offsets::LEVEL_OF_SKIPPING;
 pub(crate) use records::{
     BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, ShardRecord, TopicBindingSpec, TopicQueueSpec,
     TopicSpec, UserRecord,

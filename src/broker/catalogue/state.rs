@@ -41,6 +41,8 @@ pub(crate) struct Catalogue {
     /// Shards that had no leader yet since most nodes were lost, or the one that was making them of what was left: where no majority
     /// of one can come back, it goes on with what is left, as a person decided for all of them.
     pub(crate) given_up: BTreeSet<u32>,
+    /// Logs that may have lost their ends, and the number up to which each gives none to a new message.
+    pub(super) skipped: BTreeMap<u64, u64>,
     /// What has come of the catalogue that the cluster is to begin with; nothing once it is formed.
     pub(super) parts: Option<Parts>,
     pub(super) user_index: UserIndex,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use ferrymq_core::Event;
-use ferrymq_queue::{ConsumerKey, Outcome, QueueId};
+use ferrymq_queue::{ConsumerKey, Outcome, QueueId, Request};
 use ferrymq_replication::{NodeId, task};
 use futures::future::BoxFuture;
 use tokio::{
@@ -421,6 +421,10 @@ impl Answers for Backstage {
                 tokio::time::sleep(PAUSE).await;
             }
         })
+    }
+
+    fn first_request(&self, shard: u32) -> Option<Request> {
+        self.0.upgrade()?.request_to_skip(shard)
     }
 
     fn answer(&self, shard: u32, (to, run): (NodeId, u64), outcomes: Vec<(u64, Outcome)>) {

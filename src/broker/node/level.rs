@@ -6,6 +6,7 @@
 //! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
 //! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
 //! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
+//! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
@@ -25,13 +26,13 @@ use tokio::time::timeout;
 
 use super::{Inner, requests::ATTEMPT};
 use crate::{
-    catalogue::{Catalogue, CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN},
+    catalogue::{Catalogue, CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING},
     link::Hello,
     refusal::unavailable,
 };
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 4;
+pub const LATEST_LEVEL: u32 = 5;
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
@@ -55,7 +56,7 @@ impl Reached {
     /// A new level says it here.
     fn of(level: u32) -> Self {
         match level {
-            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN => Self::ByCommand,
+            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING => Self::ByCommand,
             LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
             _ => Self::AtOnce,
         }
@@ -79,6 +80,7 @@ impl Command {
             Self::ShardGivenUp { .. } | Self::RestoreWithout { .. } | Self::GoOnWith { .. } => 1,
             Self::DrainWithoutUnused { .. } => LEVEL_OF_REMOVAL,
             Self::RestoreAgain { .. } => LEVEL_OF_RESTORING_AGAIN,
+            Self::SkipOffsets { .. } => LEVEL_OF_SKIPPING,
             // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
             _ => 0,
         }

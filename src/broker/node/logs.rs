@@ -66,7 +66,7 @@ impl Inner {
     }
 
     /// Messages of a log of a shard from this one on, from this node's replica, or from another's where it has none. `None`
-    /// where the log is gone, or was lost with that shard: it begins anew in another one, and counts from 1 again.
+    /// where the log is gone, or was lost with that shard: it goes on in another one, maybe without its end.
     ///
     /// # Errors
     ///

@@ -162,8 +162,8 @@ impl Inner {
                 None => break,
             }
             let queues = self.names_in(&BTreeSet::from([shard])).unwrap_or_default();
-            match self.change(Command::ShardLost { shard }).await {
-                Ok(_) => tracing::error!(
+            match self.replace(shard, None).await {
+                Ok(()) => tracing::error!(
                     shard,
                     queues,
                     "all volumes that had this shard are gone: its queues lost their messages, and are empty from now on"
@@ -369,14 +369,24 @@ impl Inner {
             }
         };
         if !dry_run {
-            self.change(match most {
-                Some((left_on, _)) => Command::ShardGivenUp { shard, left_on },
-                None => Command::ShardLost { shard },
-            })
-            .await?;
+            self.replace(shard, most).await?;
             tracing::error!(shard, told, "a shard was given up, as no majority of it could come back");
         }
         Ok(told)
+    }
+
+    /// Puts another shard in the place of one, of which so much is left as [`most_of`] says.
+    async fn replace(&self, shard: u32, most: Option<(NodeId, bool)>) -> Result<(), Refusal> {
+        if !matches!(most, Some((_, true))) {
+            // Every node has just answered: none is to be waited for.
+            self.skip_offsets(shard, Duration::ZERO).await?;
+        }
+        let command = match most {
+            Some((left_on, _)) => Command::ShardGivenUp { shard, left_on },
+            None => Command::ShardLost { shard },
+        };
+        self.change(command).await?;
+        Ok(())
     }
 
     /// What each of these nodes has of a shard.

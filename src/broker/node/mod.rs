@@ -29,6 +29,7 @@
 //! | `reconfigure.rs` | the members of the groups that this node leads |
 //! | `lost.rs` | shards of which nothing is left, or too little |
 //! | `inherit.rs` | a shard in the place of one of which too little is left, made of that |
+//! | `offsets.rs` | how logs skip offsets where they may have lost their ends |
 //! | `recover.rs` | a cluster that lost most of its volumes, and goes on with what is left |
 //! | `heal.rs` | the end of what follows damage |
 //! | `archive.rs` | what this node archives |
@@ -70,6 +71,7 @@ mod logs;
 mod looked_into;
 mod lost;
 mod membership;
+mod offsets;
 mod passwords;
 mod phase;
 mod placement;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 pub(super) use self::overdue::is_only_overdue;
 use self::progress::Progress;
-use super::Inner;
+use super::{Inner, PATIENCE};
 use crate::{
     archiving::{Replay, ReplayError, base_before, digest, read_to_restore},
     catalogue::{Catalogue, Command, ShardSource},
@@ -113,13 +113,20 @@ impl Inner {
                 }
                 // It may have been done before this node was started again.
                 let is_led = !replica.group.view().voters.is_empty();
-                if done && (is_led || replica.group.refilled(BTreeSet::from([this.id()])).await.is_ok()) {
+                if done && (is_led || this.begin_restored(&replica).await) {
                     tracing::info!(shard, entries = replica.group.refilled_to(), "the shard is restored");
                     return;
                 }
                 sleep(AGAIN).await;
             }
         });
+    }
+
+    /// Lets a shard begin that has all that the archive has; gives whether it does.
+    async fn begin_restored(&self, replica: &Replica) -> bool {
+        // The other cluster may have gone further. The links to the other nodes may be just about to open.
+        self.skip_offsets(replica.group.id(), PATIENCE).await.is_ok()
+            && replica.group.refilled(BTreeSet::from([self.id()])).await.is_ok()
     }
 
     /// Has others restore what nodes were to that have been away for long, where this node leads the catalogue: no client is let in

@@ -5,13 +5,17 @@ use std::{
     collections::HashSet,
     mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_queue::{Outcome, Request, decode_outcomes, encode_request};
 use ferrymq_replication::{Group, NodeId, ProposeError, task};
 use futures::future::BoxFuture;
-use tokio::sync::{Notify, Semaphore};
+use tokio::{
+    sync::{Notify, Semaphore},
+    time::timeout,
+};
 
 use super::ShardState;
 
@@ -19,6 +23,8 @@ use super::ShardState;
 const ENTRY_BYTES: usize = 2 << 20;
 /// Entries on their way at a time.
 const ENTRIES_UNDER_WAY: usize = 3;
+/// How long the request that comes before all others may take before it is written again.
+const FIRST_WITHIN: Duration = Duration::from_secs(15);
 
 /// A node, and which of its runs.
 type NodeRun = (NodeId, u64);
@@ -46,6 +52,9 @@ pub(crate) trait Answers: Send + Sync + 'static {
 
     /// Waits until the catalogue has that a shard has begun.
     fn until_begun(&self, shard: u32) -> BoxFuture<'_, ()>;
+
+    /// What a shard that has begun must have applied before it takes any other request.
+    fn first_request(&self, shard: u32) -> Option<Request>;
 }
 
 impl Intake {
@@ -74,9 +83,18 @@ impl Intake {
     pub(crate) async fn run(self: Arc<Self>, group: Arc<Group<ShardState>>, answers: Arc<dyn Answers>) {
         // Until then it may be begun again under its number, and would want requests that their nodes have let go of.
         answers.until_begun(group.id()).await;
+        let mut first = answers.first_request(group.id());
         let under_way = Arc::new(Semaphore::new(ENTRIES_UNDER_WAY));
         loop {
             self.arrived.notified().await;
+            if let Some(request) = &first
+                && !commit(&group, request).await
+            {
+                // Their nodes send them again.
+                *self.state() = State::default();
+                continue;
+            }
+            first = None;
             loop {
                 let Ok(permit) = under_way.clone().acquire_owned().await else { return };
                 let Some((requests, entry)) = self.next_entry() else { break };
@@ -120,6 +138,14 @@ impl Intake {
         taken.iter().for_each(|request| encode_request(request, &mut entry));
         Some((taken.iter().map(asked).collect(), entry))
     }
+}
+
+/// Writes a request as an entry of its own; gives whether that was applied.
+async fn commit(group: &Group<ShardState>, request: &Request) -> bool {
+    let mut entry = BytesMut::new();
+    encode_request(request, &mut entry);
+    let applied = async { group.propose(entry.freeze()).await.ok()?.applied().await.ok() };
+    matches!(timeout(FIRST_WITHIN, applied).await, Ok(Some(_)))
 }
 
 fn asked(request: &Request) -> Asked {

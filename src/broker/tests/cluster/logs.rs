@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::*;
 
-fn log(name: &str, kept: LogDeclaration) -> QueueDeclaration {
+pub(super) fn log(name: &str, kept: LogDeclaration) -> QueueDeclaration {
     QueueDeclaration { log: Some(kept), ..queue(name) }
 }
 
@@ -18,19 +18,19 @@ fn kept(bytes: u64) -> LogDeclaration {
     LogDeclaration { bytes: Some(bytes), ..LogDeclaration::default() }
 }
 
-fn offsets(deliveries: &[Delivery]) -> Vec<u64> {
+pub(super) fn offsets(deliveries: &[Delivery]) -> Vec<u64> {
     deliveries.iter().map(|delivery| delivery.id.message).collect()
 }
 
 impl Client {
-    async fn fill(&mut self, name: &str, numbers: std::ops::Range<u64>) {
+    pub(super) async fn fill(&mut self, name: &str, numbers: std::ops::Range<u64>) {
         for number in numbers {
             self.publish(name, &number.to_string()).await;
         }
         self.all_confirmed().await;
     }
 
-    async fn read(&self, name: &str, prefetch: u16, position: LogPosition) -> ConsumerId {
+    pub(super) async fn read(&self, name: &str, prefetch: u16, position: LogPosition) -> ConsumerId {
         self.session.subscribe(reading(name, prefetch, Some(position))).await.unwrap()
     }
 }

@@ -39,6 +39,7 @@ mod levels;
 mod links;
 mod logs;
 mod nodes;
+mod offsets;
 mod one_way;
 mod outages;
 mod queues;

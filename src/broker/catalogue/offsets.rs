@@ -1,0 +1,79 @@
+//! The offsets that logs skip, as they may have lost their ends: docs/decisions/0045-offsets-after-a-loss.md.
+
+use ferrymq_queue::{QueueId, SKIPPED_TO};
+
+use super::{Catalogue, command::Answer};
+
+/// The level from which on a log that may have lost its end skips offsets.
+pub(crate) const LEVEL_OF_SKIPPING: u32 = 5;
+
+/// Numbers for each millisecond: more than a log gives in that time, and few enough for clients that count in doubles.
+const NUMBERS_A_MILLISECOND: u64 = 1000;
+/// Numbers that are skipped behind the last skip where the clock has not got past that one.
+const WITHOUT_CLOCK: u64 = 1 << 32;
+
+impl Catalogue {
+    /// The logs of a shard give no new message a number up to this one.
+    pub(super) fn skip_offsets(&mut self, shard: u32, upto: u64) -> Answer {
+        // Whatever comes of it: who does not know this command does not get past it.
+        self.level = self.level.max(LEVEL_OF_SKIPPING);
+        for log in self.logs_of_shard(shard) {
+            let skipped = self.skipped.entry(log.get()).or_insert(0);
+            *skipped = upto.max(*skipped);
+        }
+        Answer::Done
+    }
+
+    /// The logs of a shard that skip numbers, and up to which.
+    pub(crate) fn skipped_in(&self, shard: u32) -> Vec<(QueueId, u64)> {
+        let queues = self.queues_in_shard.get(&shard).into_iter().flatten();
+        queues.filter_map(|id| Some((QueueId::new(*id)?, *self.skipped.get(id)?))).collect()
+    }
+
+    /// A number that no log of a shard has got to, in whichever history, at this time (milliseconds since 1970). None where the
+    /// shard has no logs.
+    pub(crate) fn beyond_all_offsets(&self, shard: u32, time: u64) -> Option<u64> {
+        let logs = self.logs_of_shard(shard);
+        let before = logs.iter().map(|log| self.skipped.get(&log.get()).copied().unwrap_or(0)).max()?;
+        let by_clock = time.saturating_mul(NUMBERS_A_MILLISECOND).clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end());
+        Some(if by_clock > before { by_clock } else { before.saturating_add(WITHOUT_CLOCK) })
+    }
+
+    fn logs_of_shard(&self, shard: u32) -> Vec<QueueId> {
+        let queues = self.queues_of_shard(shard).into_iter().filter_map(QueueId::new);
+        queues.filter(|queue| self.log(*queue).is_some()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalogue::{CatalogueMachine, Command, Retention, lost::tests::of};
+
+    const NOW: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn a_log_skips_further_at_each_loss_whatever_the_clock_says_and_in_whichever_shard_it_is() {
+        let (mut machine, _) = CatalogueMachine::new();
+        machine.catalogue = of(1, 1);
+        let Answer::Queue { id, shard, .. } = machine.catalogue.declare_log("/", "l", None, Retention::default())
+        else {
+            panic!("not made")
+        };
+        let (log, mut now_in) = (QueueId::new(id).unwrap(), shard);
+        assert_eq!(machine.catalogue.beyond_all_offsets(shard % 12 + 1, NOW), None, "that one has no logs");
+        for (time, upto) in [(NOW, NOW * 1000), (NOW + 1, (NOW + 1) * 1000), (0, (NOW + 1) * 1000 + WITHOUT_CLOCK)] {
+            assert_eq!(machine.catalogue.beyond_all_offsets(now_in, time), Some(upto));
+            machine.catalogue.apply(Command::SkipOffsets { shard: now_in, upto });
+            machine.catalogue.apply(Command::ShardLost { shard: now_in });
+            let saved = machine.saved();
+            machine = CatalogueMachine::new().0;
+            machine.take(&saved).unwrap();
+            now_in = machine.catalogue.records.next_shard;
+            assert_eq!(machine.catalogue.skipped_in(now_in), [(log, upto)]);
+        }
+        assert_eq!(machine.catalogue.level, LEVEL_OF_SKIPPING);
+        machine.catalogue.apply(Command::DeleteQueue { virtual_host: "/".into(), name: "l".into(), id: None });
+        assert!(machine.catalogue.skipped.is_empty());
+    }
+}
