@@ -333,7 +333,19 @@ impl Inner {
                 self.set_membership(membership).await.map_err(|error| error.to_string())?;
             }
         }
-        self.open_catalogue().await.map_err(|error| error.to_string())
+        self.open_catalogue_or_end().await
+    }
+
+    /// Opens the catalogue of a node that has got its place. Where that fails, the process ends: only a start tries it again.
+    async fn open_catalogue_or_end(&self) -> Result<(), String> {
+        let Err(error) = self.open_catalogue().await else { return Ok(()) };
+        let reason = format!("cannot open the catalogue: {error}");
+        // What was told before says better why.
+        let is_told = self.store.failure().borrow().is_some();
+        if !is_told {
+            self.store.give_up(&reason);
+        }
+        Err(reason)
     }
 
     /// Takes a node in that has no data. One of its ordinal that was there before is replaced by it.
@@ -433,15 +445,20 @@ impl Inner {
         }
         tracing::info!(cluster_id, node, "taken in");
         self.set_membership(Membership { cluster_id, node, peers }).await.map_err(|error| error.to_string())?;
-        self.open_catalogue().await.map_err(|error| error.to_string())?;
+        self.open_catalogue_or_end().await?;
         Ok(true)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_replication::Group;
+
     use super::*;
-    use crate::node::fixture::{catalogue_of, lead_catalogue, node};
+    use crate::{
+        catalogue::CATALOGUE_GROUP,
+        node::fixture::{catalogue_of, lead_catalogue, node},
+    };
 
     /// A node that has its place under this number, and an empty cluster of it alone.
     async fn placed_as(number: u64) -> (Arc<Inner>, Formation) {
@@ -466,6 +483,19 @@ mod tests {
         tokio::time::timeout(Duration::from_secs(30), told).await.unwrap();
         node.form(formation).await.unwrap();
         assert_eq!(node.begun_by(), None);
+    }
+
+    #[tokio::test]
+    async fn a_node_ends_that_has_got_its_place_and_cannot_open_its_catalogue() {
+        let node = node().await;
+        let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+        let (store, timing) = (node.store.clone(), node.settings.timing);
+        // A log is not opened twice.
+        let _in_the_way = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+        let uuid = node.identity().uuid;
+        assert!(node.adopt("test".into(), 1, &uuid, vec![(1, 0)]).await.is_err());
+        assert_eq!(node.id(), 1);
+        assert!(node.store.failure().borrow().is_some());
     }
 
     #[tokio::test]
