@@ -198,8 +198,9 @@ impl Inner {
             self.tell_all_leads();
             self.update_blocked();
             if seldom.elapsed() >= SOMETIMES {
-                seldom = Instant::now();
                 self.let_go_of_lost_shards().await;
+                // From here on: who is lost is told by two looks, which must be so far apart however long the disk took.
+                seldom = Instant::now();
                 self.match_queues();
                 let lost = self.lost_nodes(&mut away).await;
                 self.find_left(&lost);
