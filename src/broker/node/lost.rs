@@ -260,8 +260,18 @@ impl Inner {
         })
     }
 
-    /// Whether every node of the cluster says that it has nothing of a shard; `None` where one does not answer.
+    /// Whether no node of the cluster has anything of a shard; `None` where one does not answer.
     async fn is_nowhere(&self, shard: u32) -> Option<bool> {
+        if !self.all_have_nothing(shard).await? {
+            return Some(false);
+        }
+        // The answers are not of one moment: the shard may have moved to one that had answered already, or has come in since.
+        self.catch_up().await.ok()?;
+        self.all_have_nothing(shard).await
+    }
+
+    /// Whether every node, one after the other, says that it has nothing of a shard; `None` where one does not answer.
+    async fn all_have_nothing(&self, shard: u32) -> Option<bool> {
         for node in self.nodes().ok()?.into_keys() {
             if self.remains_on(node, shard).await?.there {
                 return Some(false);

@@ -1,3 +1,5 @@
+use futures::FutureExt;
+
 use super::*;
 use crate::{
     catalogue::{LEVEL_OF_RESTORING_AGAIN, Restoration, ShardSource, Upto},
@@ -123,7 +125,23 @@ async fn having_let_go() -> (Arc<Inner>, u32, (u64, u64)) {
 async fn a_node_has_nothing_of_a_shard_that_it_let_go_of_and_opens_again_by_an_old_catalogue() {
     let (node, shard, _) = having_let_go().await;
     node.open_replica(shard, None).await.unwrap();
+    lead_catalogue(&node).await;
     assert_eq!(node.is_nowhere(shard).await, Some(true));
+}
+
+#[tokio::test]
+async fn a_shard_is_not_lost_that_comes_to_a_node_after_that_one_has_answered() {
+    let (node, queue, _) = leader().await;
+    let shard = queue.shard % 12 + 1;
+    let mut asked = Box::pin(node.is_nowhere(shard));
+    // It has answered itself, and waits for the catalogue, which nobody leads yet.
+    assert_eq!(asked.as_mut().now_or_never(), None);
+    node.open_replica(shard, Some(BTreeSet::from([1]))).await.unwrap();
+    while !node.remains(shard).there {
+        tokio::task::yield_now().await;
+    }
+    lead_catalogue(&node).await;
+    assert_eq!(asked.await, Some(false));
 }
 
 #[tokio::test]
