@@ -4,10 +4,7 @@
 //! handed out was sent, and in that order. Where it was sent later, it could go behind the message by which its node is
 //! asked what it holds, and another consumer would get it as well.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    ops::Bound,
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use ferrymq_queue::{
@@ -15,7 +12,7 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::NodeId;
 
-use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt, missed::Missed};
+use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt, missed::Missed, unread::Unread};
 
 /// Entries that are read ahead of a queue's consumers, at most.
 const READ_AHEAD_ENTRIES: usize = 16;
@@ -43,7 +40,7 @@ pub(super) struct Lead {
     /// Nodes that were asked to tell anew what their consumers hold.
     pub(super) doubts: BTreeMap<NodeId, Doubt>,
     /// Queues whose next message is to be read first.
-    unread: BTreeSet<QueueId>,
+    unread: Unread,
     /// The queue for which entries are being read: one at a time, in turns.
     reading: Option<QueueId>,
     /// Queues that are renewed, or deleted on a condition, and how many times that is being decided.
@@ -70,7 +67,7 @@ impl Lead {
             nodes: BTreeSet::new(),
             bodies: Bodies::default(),
             doubts: BTreeMap::new(),
-            unread: BTreeSet::new(),
+            unread: Unread::default(),
             reading: None,
             closing: HashMap::new(),
             deserted: BTreeSet::new(),
@@ -168,7 +165,7 @@ impl Lead {
                     queue
                 }
                 Effect::Deleted { queue } => {
-                    self.unread.remove(&queue);
+                    self.unread.remove(queue);
                     for key in self.handouts.remove(&queue).iter().flat_map(Handout::keys) {
                         outlet.gone(key);
                     }
@@ -223,7 +220,7 @@ impl Lead {
 
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
     pub(super) fn hand_out(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
-        self.unread.remove(&id);
+        self.unread.remove(id);
         if !self.awaited.is_empty() || self.is_paused {
             return;
         }
@@ -234,7 +231,7 @@ impl Lead {
             handout.hand_out(queue, |place| self.bodies.message(machine, id, place), &mut out)
         {
             if !self.bodies.has(place.entry) {
-                unread = Some(message);
+                unread = Some((message, place.entry));
                 break;
             }
             tracing::error!(
@@ -248,8 +245,8 @@ impl Lead {
             handout.pass_over(message);
         }
         self.deliver(shard, id, out, outlet);
-        if let Some(message) = unread {
-            self.unread.insert(id);
+        if let Some((message, entry)) = unread {
+            self.unread.insert(id, entry);
             self.read_for(shard, id, queue, message, outlet);
         }
     }
@@ -291,12 +288,15 @@ impl Lead {
                 self.bodies.insert(entry, bytes.unwrap_or_default());
                 // At once: the next one may take its place in memory. Nothing else is read before all of these are.
                 self.hand_out(shard, id, machine, outlet);
+                // An entry may have messages of thousands of queues: each would have it read again.
+                for other in self.unread.waiting_for(entry) {
+                    self.hand_out(shard, other, machine, outlet);
+                }
             }
         }
         self.reading = None;
         while self.reading.is_none() {
-            let after = self.unread.range((Bound::Excluded(id), Bound::Unbounded)).next();
-            let Some(next) = after.or_else(|| self.unread.first()).copied() else { return };
+            let Some(next) = self.unread.next_after(id) else { return };
             self.hand_out(shard, next, machine, outlet);
         }
     }

@@ -6,6 +6,7 @@
 //! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
 //! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
 //! | `lead.rs`, `bodies.rs` | what a leader knows and does not replicate; entries of the log in memory |
+//! | `unread.rs` | queues that wait for an entry to be read |
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
 //! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
 //! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
@@ -20,6 +21,7 @@ mod logs;
 mod missed;
 mod replica;
 mod state;
+mod unread;
 
 pub(crate) use intake::{Answers, Intake};
 pub(crate) use logs::{LogBatch, LogRead};

@@ -1,5 +1,6 @@
 //! A shard's state on one node, without a cluster around it.
 
+mod backlog;
 mod cut_off;
 
 use std::sync::{OnceLock, Weak};
