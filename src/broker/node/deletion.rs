@@ -4,7 +4,7 @@
 //! confirmed into it. Only then does the catalogue forget it, so that its name is free. What is interrupted in between is
 //! finished by the shard's leader, as it matches its queues with the catalogue's.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use ferrymq_core::{Kind, Refusal};
 use ferrymq_queue::{DeleteIf, QueueId};
@@ -217,16 +217,19 @@ impl Inner {
         stream::iter(left).for_each_concurrent(AT_A_TIME, delete).await;
     }
 
-    /// Finds what is left of sessions that are over, and deletes it, one round at a time.
+    /// Finds what is left of sessions that are over, and deletes it, one round at a time. A round ends when a lost node answers
+    /// again: shards without a leader can hold it up for minutes, and that node's clients may still use their queues.
     pub(super) fn find_left(self: &Arc<Self>, lost: &BTreeSet<NodeId>) {
         let left = self.left_queues(lost);
         if left.is_empty() {
             return;
         }
-        let this = self.clone();
+        let (this, lost) = (self.clone(), lost.clone());
         self.spawn(async move {
             let Ok(_one_at_a_time) = this.deleting_left.try_lock() else { return };
-            this.delete_left(left).await;
+            let is_back = || lost.iter().any(|node| this.links.peer(*node).is_some_and(|peer| !peer.is_silent()));
+            let mut round = pin!(this.delete_left(left));
+            poll_fn(|context| if is_back() { Poll::Ready(()) } else { round.as_mut().poll(context) }).await;
         });
     }
 
@@ -272,6 +275,7 @@ mod tests {
 
     use super::*;
     use crate::{
+        catalogue::NodeRecord,
         link::{Hello, Peer, Receive, listen},
         node::fixture::{catalogue_of, first_request, lead_catalogue, leader, node, until_put},
     };
@@ -339,6 +343,33 @@ mod tests {
         assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([3]));
         assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([2, 3]));
         node.links.close();
+    }
+
+    /// Nobody leads the queue's shard, so its deletion would be tried until patience ends.
+    #[tokio::test]
+    async fn the_queues_of_a_lost_node_are_deleted_no_further_once_it_answers_again() {
+        let (node, listening) = with_one_lane().await;
+        let nodes = vec![NodeRecord::at(0)];
+        let form = Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() };
+        let declare = Command::DeclareQueue {
+            virtual_host: "/".into(),
+            name: "q".into(),
+            durable: false,
+            auto_delete: false,
+            exclusive: Some(Owner { node: 2, run: 1, session: 1 }),
+            mirrors: None,
+        };
+        for command in [form, declare] {
+            node.catalogue.get().unwrap().group.machine().catalogue.apply(command);
+        }
+        let take_tasks = || std::mem::take(&mut *node.tasks.lock().unwrap());
+        let _others = take_tasks();
+        node.find_left(&BTreeSet::from([2]));
+        let mut round = take_tasks();
+        let ended = timeout(PATIENCE / 2, round.join_next()).await;
+        assert!(matches!(ended, Ok(Some(Ok(())))), "{ended:?}");
+        node.links.close();
+        listening.abort();
     }
 
     #[tokio::test]
