@@ -113,6 +113,13 @@ impl Lead {
         }
     }
 
+    /// Nodes that are missed have all of their time again: it may have been this leader that was cut off when it looked last.
+    pub(super) fn forget_looks(&mut self) {
+        self.deserted.clear();
+        self.unheard.values_mut().for_each(|was_unheard| *was_unheard = false);
+        self.missed.forget_looks();
+    }
+
     /// Whether it is open if a queue stays: that is being decided, or will be once all nodes have told.
     pub(super) fn is_undecided(&self, queue: QueueId, machine: &ShardMachine) -> bool {
         self.is_closing(queue) || (self.left.contains(&queue) && self.is_to_go(queue, machine))

@@ -31,6 +31,11 @@ impl Missed {
         self.0.retain(|_, was_missed| !std::mem::replace(was_missed, true));
     }
 
+    /// None of them was missed at a look so far.
+    pub(super) fn forget_looks(&mut self) {
+        self.0.values_mut().for_each(|was_missed| *was_missed = false);
+    }
+
     /// Whether one of them may come back for a queue.
     pub(super) fn may_consume(&self, queue: QueueId) -> bool {
         let has = |of: Option<QueueId>| self.0.range((of, NodeId::MIN)..=(of, NodeId::MAX)).next().is_some();

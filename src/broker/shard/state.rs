@@ -144,6 +144,7 @@ impl ShardState {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && lead.is_paused) else { return };
         tracing::info!(shard = self.shard, term, "a majority of a shard's mirrors answers again");
         lead.is_paused = false;
+        lead.forget_looks();
         let queues: Vec<QueueId> = lead.handouts.keys().copied().collect();
         for queue in queues {
             self.hand_out(queue);

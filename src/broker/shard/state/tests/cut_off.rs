@@ -53,6 +53,19 @@ fn a_queue_waits_for_a_consumer_that_is_cut_off_until_the_second_look() {
 }
 
 #[test]
+fn a_look_from_before_the_leader_paused_does_not_count_against_a_consumer() {
+    in_both_cases(|mut state, told| {
+        state.find_deserted();
+        state.pause(1);
+        state.resume(1);
+        state.find_deserted();
+        assert!(told.deserted.lock().unwrap().is_empty());
+        state.find_deserted();
+        assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+    });
+}
+
+#[test]
 fn a_queue_goes_as_soon_as_a_node_that_was_cut_off_is_back_without_a_consumer() {
     in_both_cases(|mut state, told| {
         assert!(told.deserted.lock().unwrap().is_empty());
