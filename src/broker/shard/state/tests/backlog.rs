@@ -1,6 +1,90 @@
-//! Many queues that are behind at a time.
+//! Queues that are behind: their messages are read from the log first.
 
 use super::*;
+
+#[test]
+fn a_message_that_is_not_read_yet_is_nobodys() {
+    let told = Arc::new(Told::default());
+    let (mut state, entries) = leader(&told, &[&[(QUEUE, 1)]]);
+    state.attach(2, &attachment(7)).unwrap();
+    assert_eq!(*told.read.lock().unwrap(), [1]);
+    assert!(state.node_gone(2).0.iter().all(|lost| lost.held.is_empty()));
+    state.attach(3, &attachment(8)).unwrap();
+    state.read(1, vec![(1, Some(entries[0].clone()))]);
+    assert_eq!(*told.delivered.lock().unwrap(), [(3, 1, false)]);
+}
+
+#[test]
+fn what_is_purged_while_it_is_read_takes_no_room_of_its_consumer() {
+    let told = Arc::new(Told::default());
+    let (mut state, entries) = leader(&told, &[&[(QUEUE, 1)]]);
+    let mut purge = state.purge(QUEUE.get(), None).unwrap();
+    assert_eq!((purge.messages, state.purge_next(QUEUE, &mut purge)), (1, Some(vec![1])));
+    assert!(!purge.goes_on());
+    let window = Window { deliveries: 1, bytes: 1000 };
+    state.attach(2, &Attachment { prefetch: None, window, ..attachment(7) }).unwrap();
+    apply(&mut state, 2, |commands| commands.accept(QUEUE, &[1]));
+    state.read(1, vec![(1, Some(entries[0].clone()))]);
+    apply(&mut state, 3, |commands| commands.enqueue(QUEUE, &message(1)));
+    assert_eq!(*told.delivered.lock().unwrap(), [(2, 2, false)]);
+}
+
+#[test]
+fn small_messages_that_lie_in_big_entries_are_handed_out() {
+    let told = Arc::new(Told::default());
+    let other = QueueId::new(2).unwrap();
+    let (mut state, entries) = leader(&told, &[&[(QUEUE, 1), (other, 1_200_000)][..]; 4]);
+    state.attach(2, &Attachment { prefetch: None, ..attachment(7) }).unwrap();
+    // One of these is enough at a time.
+    for entry in 1..=4 {
+        let wanted = std::mem::take(&mut *told.read.lock().unwrap());
+        assert_eq!(wanted.first(), Some(&entry));
+        state.read(1, vec![(entry, Some(entries[entry as usize - 1].clone()))]);
+    }
+    assert_eq!(*told.delivered.lock().unwrap(), [1, 2, 3, 4].map(|message| (2, message, false)));
+}
+
+#[test]
+fn more_entries_than_stay_in_memory_are_read_at_a_time_and_not_in_circles() {
+    let told = Arc::new(Told::default());
+    let other = QueueId::new(2).unwrap();
+    let (mut state, entries) = leader(&told, &[&[(QUEUE, 1), (other, 1_200_000)][..]; 4]);
+    state.attach(2, &Attachment { prefetch: None, ..attachment(7) }).unwrap();
+    for _ in 0..4 {
+        let wanted = std::mem::take(&mut *told.read.lock().unwrap());
+        let read = wanted.into_iter().map(|entry| (entry, entries.get(entry as usize - 1).cloned()));
+        state.read(1, read.collect());
+    }
+    assert_eq!(*told.delivered.lock().unwrap(), [1, 2, 3, 4].map(|message| (2, message, false)));
+}
+
+#[test]
+fn queues_whose_messages_are_read_take_turns_and_one_that_is_nowhere_is_passed_over() {
+    let told = Arc::new(Told::default());
+    let other = QueueId::new(2).unwrap();
+    let (mut state, entries) = leader(&told, &[&[(QUEUE, 1)], &[(other, 1)], &[(QUEUE, 1)]]);
+    state.attach(2, &Attachment { prefetch: None, ..attachment(7) }).unwrap();
+    state.attach(3, &Attachment { queue: 2, ..attachment(8) }).unwrap();
+    assert_eq!(std::mem::take(&mut *told.read.lock().unwrap()), [1, 3]);
+    state.read(1, vec![(1, None), (3, Some(entries[2].clone()))]);
+    assert_eq!(std::mem::take(&mut *told.read.lock().unwrap()), [2]);
+    state.read(1, vec![(2, Some(entries[1].clone()))]);
+    assert_eq!(*told.delivered.lock().unwrap(), [(2, 2, false), (3, 1, false)]);
+    assert_eq!(state.count(&[QUEUE.get()]).unwrap()[0].ready, 0);
+}
+
+#[test]
+fn a_message_that_was_emptied_elsewhere_is_passed_over_and_takes_no_room_of_a_consumer() {
+    let told = Arc::new(Told::default());
+    // Another replica has settled the first message, and written the entry again without it.
+    let (mut other, entries) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
+    apply(&mut other, 2, |commands| commands.accept(QUEUE, &[1]));
+    let distilled = other.distil(1, entries[0].clone());
+    let (mut state, _) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
+    state.attach(2, &attachment(7)).unwrap();
+    state.read(1, vec![(1, Some(distilled))]);
+    assert_eq!(*told.delivered.lock().unwrap(), [(2, 2, false)]);
+}
 
 #[test]
 fn an_entry_is_read_once_for_all_queues_that_wait_for_it() {
