@@ -254,14 +254,15 @@ impl<M: Machine> RaftStateMachine<Types> for Host<M> {
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Saved) -> Result<(), io::Error> {
         let Snapshot { meta, snapshot } = self.file.write(&self.log, meta.clone(), Box::new(snapshot)).await?;
+        if let Some(state) = meta.last_log_id {
+            // Before the machine has the state: whoever reads by that would take these entries for those that it speaks of.
+            let (log, applied) = (self.log.clone(), self.applied.map_or(0, |id| id.index));
+            blocking(move || log.cut_doubtful(applied, state)).await?;
+        }
         let (machine, log) = (self.machine.clone(), self.log.clone());
         blocking(move || restore(&machine, snapshot)).await?;
-        let (applied, state) = (self.applied.map_or(0, |id| id.index), meta.last_log_id);
         self.has_state_of(&meta);
         blocking(move || {
-            if let Some(state) = state {
-                log.cut_doubtful(applied, state)?;
-            }
             log.sweep();
             Ok(())
         })

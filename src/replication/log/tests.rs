@@ -5,9 +5,15 @@ use std::{path::Path, pin::pin};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_testkit::SimulatedDisk;
 use futures::FutureExt as _;
+use openraft::storage::RaftStateMachine as _;
 
 use super::*;
-use crate::types::log_id;
+use crate::{
+    log_index::ENTRY,
+    machine::{Applied, Host, Machine, lock},
+    state::{Saved, State, StateReader},
+    types::{Command, Entry, Payload, SnapshotMeta, StoredMembership, log_id},
+};
 
 #[tokio::test]
 async fn what_comes_in_late_for_a_replica_that_was_let_go_of_holds_no_segment() {
@@ -145,4 +151,49 @@ async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_
     assert!(log.read_records(places.clone()).unwrap() == entries);
     log.release(log.index().free(1));
     assert!(log.read_records(places).unwrap() == entries[1..], "what was given free is left out");
+}
+
+/// A machine by whose state the first entry is read as soon as it is there, as by a reader of a log who waits at a mirror.
+struct ReadAtOnce {
+    log: GroupLog,
+    read: Option<Bytes>,
+}
+
+impl Machine for ReadAtOnce {
+    fn apply(&mut self, _: Applied, _: Bytes, _: &mut Vec<u64>) -> Bytes {
+        Bytes::new()
+    }
+
+    fn snapshot(&self) -> Box<dyn State> {
+        Box::new(Bytes::new())
+    }
+
+    fn restore(&mut self, _: &mut StateReader) -> Result<(), String> {
+        self.read = self.log.command(1).ok();
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn who_reads_by_a_state_that_has_just_come_gets_no_entry_that_was_never_committed() {
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let store = crate::Store::open(Arc::new(SimulatedDisk::new(1)), "/data".into(), options).unwrap();
+    let (log, file) = (store.log(1).unwrap(), store.snapshot(1));
+    let machine = Arc::new(Mutex::new(ReadAtOnce { log: log.clone(), read: None }));
+    let mut host = Host::new(machine.clone(), log.clone(), file.clone(), store.pages()).unwrap();
+    let first = |term: u64, command: &'static str| {
+        let entry = Entry { log_id: log_id(term, 1), payload: Payload::Normal(Command::whole(0, command.into())) };
+        let (head, body) = codec::entry_parts(&entry);
+        (entry, RecordPayload::of_parts([head, body]).into_bytes())
+    };
+    // It led, and was cut off.
+    let (entry, record) = first(1, "never committed");
+    let position = log.write(log.record(ENTRY, 1, record), |_| ()).unwrap();
+    log.index().push(&entry, position);
+    // The next leader sends a state that goes beyond that log, and what it needs.
+    log.keep(vec![(1, first(2, "confirmed").1)]).await.unwrap();
+    let meta = SnapshotMeta { last_log_id: Some(log_id(2, 5)), last_membership: StoredMembership::default() };
+    host.install_snapshot(&meta, Saved::new(file.incoming().unwrap(), 0, 0)).await.unwrap();
+    store.close();
+    assert_eq!(lock(&machine).read, Some(Bytes::from_static(b"confirmed")));
 }
