@@ -24,7 +24,7 @@ use crate::{
 
 /// How often a node without data asks its peers.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// Ordinals that are asked. A cluster that has none of these is found by its operator only.
+/// So many of the first ordinals are asked by everybody.
 pub(super) const ORDINALS_ASKED: u32 = 9;
 /// How long one of them may take to answer, once its name is looked up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -395,7 +395,10 @@ impl Inner {
 
     /// Asks the peers to take this node in, until it is in a cluster.
     pub(super) async fn join(self: Arc<Self>) {
-        let others = (0..ORDINALS_ASKED).filter(|ordinal| *ordinal != self.settings.ordinal);
+        let own = self.settings.ordinal;
+        // All of the first ones may be empty. Then nodes come in one after the other, downwards from one that is left.
+        let next = own.checked_add(1).filter(|next| *next >= ORDINALS_ASKED);
+        let others = (0..ORDINALS_ASKED).filter(|ordinal| *ordinal != own).chain(next);
         let addresses: Vec<String> = others.map(|ordinal| self.address_of(ordinal)).collect();
         let mut asks = tokio::time::interval(ASK_EVERY);
         while self.identity().membership.is_none() {
@@ -452,13 +455,50 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_replication::Group;
+    use ferrymq_replication::{DiskReader, Group};
+    use ferrymq_testkit::SimulatedDisk;
+    use tokio::sync::watch;
 
     use super::*;
     use crate::{
         catalogue::CATALOGUE_GROUP,
-        node::fixture::{catalogue_of, lead_catalogue, node},
+        data,
+        link::{Lookup, Network},
+        node::{
+            Settings,
+            fixture::{catalogue_of, lead_catalogue, node, settings},
+        },
     };
+
+    /// A network in which no name leads anywhere, and the names that were looked up.
+    struct Nobody(watch::Sender<Vec<String>>);
+
+    impl Network for Nobody {
+        fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+            self.0.send_modify(|names| names.push(address.to_owned()));
+            Box::pin(async { Err(io::Error::from(io::ErrorKind::NotFound)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn an_empty_node_asks_the_next_one_where_that_is_none_of_the_first() {
+        let (names, mut looked_up) = watch::channel(Vec::new());
+        let settings = Settings {
+            ordinal: 8,
+            network: Arc::new(Nobody(names)),
+            peer_address: "{ordinal}".into(),
+            ..settings(&SimulatedDisk::new(1))
+        };
+        let opened = data::open_when_free(&settings).await.unwrap();
+        let node = Inner::new(settings, opened, DiskReader::start("log-reader").unwrap());
+        tokio::select! {
+            biased;
+            () = node.join() => panic!("nobody can have taken it in"),
+            names = looked_up.wait_for(|names| names.len() >= 9) => {
+                assert!(names.unwrap().iter().any(|name| name == "9"));
+            }
+        }
+    }
 
     /// A node that has its place under this number, and an empty cluster of it alone.
     async fn placed_as(number: u64) -> (Arc<Inner>, Formation) {
