@@ -123,7 +123,14 @@ fn go_on(
     }
     // Whoever began it wrote down who was to be a member in a resource that is gone. Nobody has anything of it.
     if all_answer && brokers.values().all(is_empty) {
-        return Forming::Record(first(cluster, brokers, &recorded.cluster_id));
+        // One that has a place never asks to be taken in. So it is a member also beyond `replicas`, and leaves as any other.
+        let placed = brokers.iter().filter(|(_, node)| node.cluster_id.is_some());
+        let count = placed.map(|(ordinal, _)| ordinal + 1).fold(cluster.replicas, u32::max);
+        let missing: Vec<u32> = (0..count).filter(|ordinal| !brokers.contains_key(ordinal)).collect();
+        if !missing.is_empty() {
+            return wait(cluster, &missing);
+        }
+        return Forming::Record(first_of(count, cluster, brokers, &recorded.cluster_id));
     }
     if let Some(begun_by) = begun_by(brokers) {
         // Those that vote in the catalogue are the members. An empty one would get the number of one that has voted.
@@ -242,9 +249,14 @@ fn wait(cluster: &Cluster, missing: &[u32]) -> Forming {
 }
 
 fn first(cluster: &Cluster, brokers: &BTreeMap<u32, NodeStatus>, id: &str) -> FormationRecord {
+    first_of(cluster.replicas, cluster, brokers, id)
+}
+
+/// The record of a cluster that is to be formed of so many brokers.
+fn first_of(count: u32, cluster: &Cluster, brokers: &BTreeMap<u32, NodeStatus>, id: &str) -> FormationRecord {
     let members = brokers
         .iter()
-        .filter(|(ordinal, _)| **ordinal < cluster.replicas)
+        .filter(|(ordinal, _)| **ordinal < count)
         .filter_map(|(ordinal, node)| {
             Some(MemberRecord { ordinal: i32::try_from(*ordinal).ok()?, uuid: node.uuid.clone() })
         })
@@ -444,6 +456,22 @@ mod tests {
         let Forming::Record(record) = decide(&three(), Some(&found), &brokers, "new") else { panic!("no record") };
         assert_eq!((record.cluster_id.as_str(), record.members.len()), ("begun", 3));
         assert_eq!(decide(&three(), Some(&record), &brokers, "new"), Forming::Form(record));
+    }
+
+    #[test]
+    fn a_broker_that_has_its_place_is_a_member_though_fewer_are_asked_for_by_now() {
+        let one = cluster("{replicas: 1, storage: {size: 1Gi}}");
+        let mut brokers = unformed();
+        brokers.insert(2, NodeStatus { formed: Some(false), ..node(2, Phase::Starting, Some("begun")) });
+        let Forming::Adopt(found) = decide(&one, None, &brokers, "new") else { panic!("not found") };
+        let Forming::Record(record) = decide(&one, Some(&found), &brokers, "new") else { panic!("no record") };
+        assert_eq!((record.members.len(), record.mirrors), (3, Some(1)));
+        assert_eq!(decide(&one, Some(&record), &brokers, "new"), Forming::Form(record));
+
+        // Members are numbered without gaps.
+        brokers.remove(&1);
+        let waits = Forming::Wait("waiting for orders-1 to answer".to_owned());
+        assert_eq!(decide(&one, Some(&found), &brokers, "new"), waits);
     }
 
     #[test]
