@@ -238,8 +238,17 @@ impl World {
         }
     }
 
-    /// A machine is off for a while, or for ever. What was on its disk goes only while every mirror is whole, as no operator could
-    /// help it otherwise.
+    /// The volumes that are on the disk of a machine.
+    fn volumes_on(&self, machine: &str) -> Vec<String> {
+        let quoted = format!("\"{machine}\"");
+        let volumes = self.objects.of("persistentvolumes").into_iter();
+        let here = volumes.filter(|(_, volume)| volume["spec"]["nodeAffinity"].to_string().contains(&quoted));
+        here.map(|(name, _)| name).collect()
+    }
+
+    /// A machine is off for a while, or for ever. What was on its disk goes only while every mirror is whole, and where that is
+    /// the data of one member at most, as no operator could help it otherwise. Two share a machine where a volume was retained
+    /// there, and another broker is placed before the pod of that volume is back.
     fn machine_fails(&mut self) {
         if let Some((name, _)) = self.machines.iter().find(|(_, machine)| machine.silent.is_some()) {
             let name = name.clone();
@@ -248,7 +257,10 @@ impl World {
         }
         let machines: Vec<String> = self.machines.keys().cloned().collect();
         let Some(name) = self.chance.pick(&machines).cloned() else { return };
-        let is_spare = machines.len() > 5 && self.is_whole();
+        let volumes = self.volumes_on(&name);
+        let places = volumes.iter().filter_map(|volume| self.brokers.cluster_of(volume));
+        let members = places.filter(|(cluster, node)| cluster.members.contains_key(node)).count();
+        let is_spare = machines.len() > 5 && self.is_whole() && members <= 1;
         let pods = self.objects.of("pods").into_iter().filter(|(_, pod)| pod["spec"]["nodeName"] == name.as_str());
         for (_, pod) in pods.collect::<Vec<_>>() {
             self.stop(uid(&pod));
@@ -257,10 +269,8 @@ impl World {
             self.tell(format!("{name} is gone for ever"));
             self.machines.remove(&name);
             self.objects.remove(&format!("nodes/{name}"));
-            for (volume, object) in self.objects.of("persistentvolumes") {
-                if object["spec"]["nodeAffinity"].to_string().contains(&format!("\"{name}\"")) {
-                    self.brokers.lose(&volume);
-                }
+            for volume in &volumes {
+                self.brokers.lose(volume);
             }
         } else {
             self.tell(format!("{name} is off"));
