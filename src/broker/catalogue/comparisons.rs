@@ -142,14 +142,12 @@ impl Catalogue {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use ferrymq_core::ExchangeKind;
 
     use super::*;
     use crate::catalogue::{
         Answer, BindingRecord, Command, ExchangeRecord, Retention, TopicBindingSpec, TopicLogSpec, TopicQueueSpec,
-        lost::tests::of,
+        lost::tests::of, timing::fastest,
     };
 
     /// A topic whose one queue, `<name>.in`, is bound to its exchange by so many keys.
@@ -189,21 +187,20 @@ mod tests {
 
     #[test]
     fn a_look_at_topics_costs_nothing_for_the_bindings_of_those_that_have_not_changed() {
-        let fastest = |keys| {
+        let look = |keys| {
             let mut catalogue = of(1, 1);
             declare(&mut catalogue, topic("large", keys));
             declare(&mut catalogue, topic("small", 1));
             catalogue.declare_queue("/", "clients", true, false, None, None);
-            let looks = (0..20).map(|turn| {
+            let change = |catalogue: &mut Catalogue, turn: u32| {
                 catalogue.apply(bind("large", "clients", &turn.to_string()));
                 catalogue.apply(bind("amq.direct", "small.in", &turn.to_string()));
-                let begun = Instant::now();
+            };
+            fastest(&mut catalogue, change, |catalogue| {
                 catalogue.topics_version();
-                begun.elapsed()
-            });
-            looks.min().unwrap()
+            })
         };
-        let (few, many) = (fastest(10), fastest(10_000));
+        let (few, many) = (look(10), look(10_000));
         assert!(many < few * 10, "with 10 bindings it took {few:?}, with 10,000 {many:?}");
     }
 

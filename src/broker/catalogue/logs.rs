@@ -352,7 +352,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, NodeRecord, Routed, TopicQueueSpec};
+    use crate::catalogue::{CatalogueMachine, Command, NodeRecord, Routed, TopicQueueSpec, timing::fastest};
 
     fn formed() -> CatalogueMachine {
         let (mut machine, _) = CatalogueMachine::new();
@@ -461,17 +461,12 @@ mod tests {
 
     #[test]
     fn a_topic_of_many_partitions_is_compared_about_as_fast_as_one_of_few() {
-        let fastest = |partitions| {
+        let look = |partitions| {
             let mut machine = formed();
             declare(&mut machine.catalogue, partitions);
-            let looks = (0..20).map(|_| {
-                let begun = Instant::now();
-                assert_eq!(machine.catalogue.compare(&topic(&["paid"])), "");
-                begun.elapsed()
-            });
-            looks.min().unwrap()
+            fastest(&mut machine.catalogue, |_, _| {}, |catalogue| assert_eq!(catalogue.compare(&topic(&["paid"])), ""))
         };
-        let (few, many) = (fastest(1), fastest(1024));
+        let (few, many) = (look(1), look(1024));
         assert!(many < few * 10, "with 1 partition it took {few:?}, with 1,024 {many:?}");
     }
 

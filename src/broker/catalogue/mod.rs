@@ -20,6 +20,7 @@
 //! | `parts.rs` | that one's catalogue, where it is too large for one command |
 //! | `machine.rs` | the catalogue as a replicated machine |
 //! | `recorded.rs`, `recorded/` | logs of earlier versions, for tests: each version must make the same of them |
+//! | `timing.rs` | how long something takes, for tests |
 
 mod apply;
 mod command;
@@ -37,6 +38,8 @@ mod recorded;
 mod records;
 mod restoration;
 mod state;
+#[cfg(test)]
+mod timing;
 mod topics;
 mod unused;
 mod users;

@@ -425,10 +425,10 @@ fn target(queue: &QueueRecord) -> Option<Target> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use super::*;
-    use crate::catalogue::{Answer, Command, NodeRecord};
+    use crate::catalogue::{Answer, Command, NodeRecord, timing::fastest};
 
     const OWNER: Owner = Owner { node: 1, run: 1, session: 1 };
 
@@ -489,14 +489,11 @@ mod tests {
         let mut catalogue = formed();
         catalogue.declare_queue("/", "busy", true, false, None, None);
         (0..bindings).for_each(|key| bind(&mut catalogue, binding("amq.direct", "busy", &key.to_string())));
-        let deletions = (0..20).map(|_| {
+        let make = |catalogue: &mut Catalogue, _: u32| {
             catalogue.declare_queue("/", "leaving", false, false, Some(OWNER), None);
-            bind(&mut catalogue, binding("amq.direct", "leaving", "k"));
-            let begun = Instant::now();
-            delete_queue(&mut catalogue, "leaving");
-            begun.elapsed()
-        });
-        deletions.min().unwrap()
+            bind(catalogue, binding("amq.direct", "leaving", "k"));
+        };
+        fastest(&mut catalogue, make, |catalogue| delete_queue(catalogue, "leaving"))
     }
 
     #[test]

@@ -256,12 +256,12 @@ fn exchange_of(topic: &TopicSpec) -> ExchangeRecord {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::atomic::AtomicU32, time::Instant};
+    use std::sync::atomic::AtomicU32;
 
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{Command, NodeRecord, Retention, Routed, TopicQueueSpec};
+    use crate::catalogue::{Command, NodeRecord, Retention, Routed, TopicQueueSpec, timing::fastest};
 
     fn formed() -> Catalogue {
         let mut catalogue = Catalogue::default();
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn whether_a_topic_is_as_declared_costs_the_same_however_many_clients_have_bound_queues_to_it() {
-        let fastest = |clients: u32| {
+        let look = |clients: u32| {
             let mut catalogue = formed();
             let spec = topic("first", "paid", &["paid.*"]);
             declare(&mut catalogue, &spec);
@@ -355,14 +355,9 @@ mod tests {
                     BindingRecord { exchange: "life".into(), queue: "clients".into(), key: client.to_string() };
                 catalogue.apply(Command::Bind { virtual_host: "/".into(), binding });
             }
-            let looks = (0..20).map(|_| {
-                let begun = Instant::now();
-                assert_eq!(catalogue.compare(&spec), "");
-                begun.elapsed()
-            });
-            looks.min().unwrap()
+            fastest(&mut catalogue, |_, _| {}, |catalogue| assert_eq!(catalogue.compare(&spec), ""))
         };
-        let (few, many) = (fastest(10), fastest(30_000));
+        let (few, many) = (look(10), look(30_000));
         assert!(many < few * 10, "with 10 bindings it took {few:?}, with 30,000 {many:?}");
     }
 
