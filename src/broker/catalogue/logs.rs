@@ -86,6 +86,11 @@ pub(super) struct Partitions {
 }
 
 impl Partitions {
+    /// Those of a topic, in the order of their numbers; empty where it has none.
+    fn of(&self, host: &str, topic: &str) -> &[Partition] {
+        self.topics.get(host).and_then(|topics| topics.get(topic)).map(Vec::as_slice).unwrap_or_default()
+    }
+
     /// The partition that has this name, as `partition_name` gives it.
     fn named(&mut self, host: &str, name: &str) -> Option<&mut Partition> {
         let (topic, number) = name.rsplit_once('-')?;
@@ -121,10 +126,8 @@ impl Catalogue {
         wanted: Option<u32>,
         turn: &AtomicU32,
     ) -> Result<Partition, u32> {
-        let partitions = self.partitions.topics.get(host).and_then(|topics| topics.get(exchange));
-        let Some((count, partitions)) =
-            partitions.and_then(|list| Some((NonZeroU32::new(u32::try_from(list.len()).ok()?)?, list)))
-        else {
+        let partitions = self.partitions.of(host, exchange);
+        let Some(count) = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new) else {
             return Ok(None);
         };
         let partition = match wanted {
@@ -138,14 +141,12 @@ impl Catalogue {
 
     /// Whether one of these queues is a partition of a topic.
     pub(crate) fn has_partition_among(&self, host: &str, topic: &str, queues: &HashSet<QueueId>) -> bool {
-        let partitions = self.partitions.topics.get(host).and_then(|topics| topics.get(topic));
-        partitions.into_iter().flatten().flatten().any(|(queue, _)| queues.contains(queue))
+        self.partitions.of(host, topic).iter().flatten().any(|(queue, _)| queues.contains(queue))
     }
 
     /// Whether an exchange is a topic's that has a partition.
     pub(crate) fn feeds_partitions(&self, host: &str, exchange: &str) -> bool {
-        let partitions = self.partitions.topics.get(host).and_then(|topics| topics.get(exchange));
-        self.exchange(host, exchange).is_some() && partitions.into_iter().flatten().any(Option::is_some)
+        self.exchange(host, exchange).is_some() && self.partitions.of(host, exchange).iter().any(Option::is_some)
     }
 
     /// The queues that are partitions, of whichever topic.
@@ -302,8 +303,8 @@ impl Catalogue {
 
     /// Partitions of a topic that are not there.
     pub(super) fn missing_partitions(&self, topic: &TopicSpec) -> Vec<String> {
-        let partitions = self.partitions.topics.get(&topic.virtual_host).and_then(|topics| topics.get(&topic.name));
-        let missing = (0..).zip(partitions.into_iter().flatten()).filter(|(_, partition)| partition.is_none());
+        let partitions = self.partitions.of(&topic.virtual_host, &topic.name);
+        let missing = (0..).zip(partitions).filter(|(_, partition)| partition.is_none());
         missing.map(|(partition, _)| partition_name(&topic.name, partition)).collect()
     }
 
