@@ -7,7 +7,7 @@ use std::{
 
 use ferrymq_admin_api::{CallError, ClusterStatus, NodeStatus, Phase, Reason as Refusal};
 use futures::future::join_all;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 
 use crate::{
     error::chain,
@@ -21,12 +21,14 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How long it may take to say what the cluster looks like: it asks all others, and waits two seconds itself for one that hangs.
 const PATIENCE_FOR_ALL: Duration = Duration::from_secs(5);
 
+/// What Kubernetes says of the broker's container; a pod may have others beside it.
+pub(crate) fn broker_container(pod: &Pod) -> Option<&ContainerStatus> {
+    pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|container| container.name == "broker")
+}
+
 /// The address of a broker that runs.
 pub(crate) fn address(pod: &Pod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    let running = status.container_statuses.as_ref()?.iter().any(|container| {
-        container.name == "broker" && container.state.as_ref().is_some_and(|state| state.running.is_some())
-    });
+    let running = broker_container(pod)?.state.as_ref()?.running.is_some();
     if running { admin_url(pod) } else { None }
 }
 

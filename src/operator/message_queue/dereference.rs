@@ -26,7 +26,7 @@ use crate::{
     links::{secret_text, trust},
     message_queue::{
         backup_reads::backups,
-        broker_reads::{address, brokers, view},
+        broker_reads::{address, broker_container, brokers, view},
         certificates::was_made_for_clients,
         event_reads::events,
         machine_reads::{addresses, machines, zones},
@@ -158,9 +158,7 @@ impl Observed {
     /// What tells a broker's process from all others, also from earlier ones of its pod.
     pub(crate) fn process(&self, ordinal: u32) -> String {
         let Some(pod) = self.pods.get(&ordinal) else { return String::new() };
-        let mut containers = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-        let broker = containers.find(|container| container.name == "broker");
-        let container = broker.and_then(|broker| broker.container_id.as_deref());
+        let container = broker_container(pod).and_then(|broker| broker.container_id.as_deref());
         format!("{}/{}", pod.uid().unwrap_or_default(), container.unwrap_or_default())
     }
 }

@@ -8,7 +8,10 @@ use k8s_openapi::{
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, machines, majority, plan::COMES_BACK_WITHIN, restart, scale::is_emptied},
+    message_queue::{
+        broker_reads::broker_container, dereference::Observed, machines, majority, plan::COMES_BACK_WITHIN, restart,
+        scale::is_emptied,
+    },
     names,
 };
 
@@ -216,7 +219,7 @@ fn phase(claim: &PersistentVolumeClaim) -> &str {
 }
 
 fn of_container(name: &str, pod: &Pod) -> Option<Trouble> {
-    let container = pod.status.as_ref()?.container_statuses.as_ref()?.iter().find(|status| status.name == "broker")?;
+    let container = broker_container(pod)?;
     let waiting = container.state.as_ref()?.waiting.as_ref()?;
     let said = waiting.message.as_deref().map(shortened).unwrap_or_default();
     match waiting.reason.as_deref()? {
