@@ -84,10 +84,44 @@ impl Plan {
 
     /// Whether carrying it out, with these objects, may take away a broker, a pod, a volume or another object of the cluster.
     pub(crate) fn takes_away(&self, planned: &[Object], observed: &Observed) -> bool {
-        matches!(self.restart, Restart::Replace(_) | Restart::Ask(_))
-            || matches!(self.scale.step, Step::Remove(_) | Step::Clear(_) | Step::Renew(_) | Step::Retemplate)
-            || self.scale.replicas < observed.replicas()
-            || matches!(self.lost_volume, Some(LostVolume::GiveUp(_)))
+        // Every field and variant is named, so that who adds one has to say whether it takes something away.
+        let Self {
+            scale: Scale { replicas, step },
+            restart,
+            lost_volume,
+            image: _,
+            unnamed_image: _,
+            pull_policy: _,
+            kept: _,
+            trial: _,
+            shared: _,
+            listeners: _,
+            kept_claims: _,
+            volume_size: _,
+            shrinks: _,
+            update: _,
+            overdue: _,
+            forming: _,
+            certificates: _,
+            operator_namespace: _,
+        } = self;
+        let by_restart = match restart {
+            Restart::Replace(_) | Restart::Ask(_) => true,
+            Restart::None | Restart::Wait(_) | Restart::Hold => false,
+        };
+        let by_step = match step {
+            Step::Remove(_) | Step::Clear(_) | Step::Renew(_) | Step::Retemplate => true,
+            Step::None | Step::Wait(_) | Step::Await(_) => false,
+            Step::Tell { .. } | Step::Unmark(_) | Step::TooFull { .. } | Step::Refused { .. } => false,
+        };
+        let by_loss = match lost_volume {
+            Some(LostVolume::GiveUp(_)) => true,
+            Some(LostVolume::Wait { .. }) | None => false,
+        };
+        by_restart
+            || by_step
+            || by_loss
+            || *replicas < observed.replicas()
             || machines::forced(observed).is_some()
             || observed.surplus.iter().any(|surplus| surplus.goes(planned))
     }
