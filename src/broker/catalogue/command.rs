@@ -94,6 +94,12 @@ pub(crate) enum Command {
     SkipOffsets { shard: u32, upto: u64 },
 }
 
+impl Command {
+    /// Changes nothing, in every version: nodes are numbered from 1. An empty entry, or a variant of its own, would stop the
+    /// copies that do not know it.
+    pub(crate) const NOTHING: Self = Self::ForgetNode { node: 0 };
+}
+
 /// What a change answered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {

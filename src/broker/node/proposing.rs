@@ -35,9 +35,8 @@ impl OpenCatalogue {
         command: Bytes,
         seen: u64,
     ) -> Result<(u64, Vec<u8>), ProposeError> {
-        // No node has this number. An empty entry would stop every copy, as a command that it does not know.
-        let nothing = CatalogueMachine::encode(&Command::ForgetNode { node: 0 })
-            .map_err(|error| ProposeError::Stopped(error.to_string()))?;
+        let nothing =
+            CatalogueMachine::encode(&Command::NOTHING).map_err(|error| ProposeError::Stopped(error.to_string()))?;
         let turn = self.proposing.lock().await;
         let term = self.group.leadership().borrow().term;
         // Behind this, the machine has all that is in the log: also what nobody waits for any more.
