@@ -4,6 +4,7 @@ use std::{
     env,
     io::{Read, Write},
     net::TcpStream,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -47,6 +48,7 @@ impl Rabbit {
                 return;
             }
             assert!(began.elapsed() < PATIENCE, "waited in vain for {messages} messages: {queues}");
+            thread::sleep(Duration::from_millis(100));
         }
     }
 }
