@@ -5,7 +5,7 @@ use std::{path::Path, pin::pin};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_testkit::SimulatedDisk;
 use futures::FutureExt as _;
-use openraft::storage::RaftStateMachine as _;
+use openraft::storage::{IOFlushed, RaftLogStorage as _, RaftStateMachine as _};
 
 use super::*;
 use crate::{
@@ -151,6 +151,31 @@ async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_
     assert!(log.read_records(places.clone()).unwrap() == entries);
     log.release(log.index().free(1));
     assert!(log.read_records(places).unwrap() == entries[1..], "what was given free is left out");
+}
+
+/// Entries came with a snapshot that broke off, then by the log, and then a state beyond them. Nobody sends them again.
+#[tokio::test]
+async fn an_entry_that_came_twice_holds_its_first_segment_until_its_second_copy_is_on_the_disk() {
+    let disk = SimulatedDisk::new(1);
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    let journal = Journal::open(Arc::new(disk.clone()), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+    let mut log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
+    // Each takes a segment.
+    let command = Command::whole(0, Bytes::from(vec![0; 3000]));
+    let entries = [1, 2].map(|index| Entry { log_id: log_id(1, index), payload: Payload::Normal(command.clone()) });
+    for entry in &entries {
+        let (head, body) = codec::entry_parts(entry);
+        log.keep(vec![(entry.log_id.index, RecordPayload::of_parts([head, body]).into_bytes())]).await.unwrap();
+    }
+    let first = log.index().position(1).unwrap();
+    disk.hold_syncs();
+    log.append(entries, IOFlushed::noop()).await.unwrap();
+    log.purge(log_id(1, 5)).await.unwrap();
+    let oldest = journal.segments()[0].segment;
+    disk.release_syncs();
+    assert_eq!(oldest, first.segment, "killed now, it would have neither");
+    log.begin_after(log_id(1, 5)).await.unwrap();
+    assert_eq!(live_records(&journal), 3, "the second copies, and the mark");
 }
 
 /// A machine by whose state the first entry is read as soon as it is there, as by a reader of a log who waits at a mirror.
