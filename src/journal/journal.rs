@@ -260,13 +260,15 @@ impl Journal {
     /// Says that these records are dead as soon as that one is on disk, which takes their place, or says that they mean
     /// nothing any more. Whenever the process is killed, the next one finds it or them.
     pub fn release_after(&self, by: Position, positions: impl IntoIterator<Item = Position>) {
-        self.release_each(positions.into_iter().map(|position| (by, position)));
+        self.release_each(positions.into_iter().map(|position| (position, by)));
     }
 
-    fn release_each(&self, dead: impl Iterator<Item = (Position, Position)>) {
+    /// Says that the first record of each pair is dead as soon as the second is on disk, which may be the same one; see
+    /// [`Journal::release_after`].
+    pub fn release_each(&self, dead: impl IntoIterator<Item = (Position, Position)>) {
         let shared = &self.handle.shared;
         let mut state = shared.lock();
-        dead.for_each(|(by, position)| state.release(by, position));
+        dead.into_iter().for_each(|(position, by)| state.release(by, position));
         drop(state);
         shared.clear_dead();
     }

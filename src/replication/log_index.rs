@@ -135,7 +135,7 @@ impl LogIndex {
                 if sequence != self.next() {
                     // A hole can only come from what was purged since.
                     let upto = log_id(self.slots.back().map_or(0, |slot| slot.term), self.next().saturating_sub(1));
-                    dead.extend(self.cut_to(upto, |_| true));
+                    dead.extend(self.cut_to(upto, |_| true).into_iter().map(|(dead, _)| dead));
                     self.first = sequence;
                 }
                 self.appended_bytes += u64::from(position.length);
@@ -166,9 +166,8 @@ impl LogIndex {
             PURGE => {
                 let term = Reader::new(front()).u64("purge term").map_err(text)?;
                 // What the machine needs is known when it is there: see `sweep`.
-                let mut dead = self.cut_to(log_id(term, sequence), |_| true);
-                dead.extend(self.purge_mark.replace(position));
-                Ok(dead)
+                let dead = self.cut_to(log_id(term, sequence), |_| true).into_iter().map(|(dead, _)| dead);
+                Ok(dead.chain(self.purge_mark.replace(position)).collect())
             }
             FORGET => {
                 let term = Reader::new(front()).u64("forgotten term").map_err(text)?;
@@ -198,7 +197,7 @@ impl LogIndex {
         }
         // Those before a hole were purged, and the mark of that did not come to the disk: see `GroupLog::write_purge`.
         let purged = std::mem::take(&mut self.found);
-        let dead = purged.into_iter().filter_map(|(index, slot)| self.leave(index, &slot, |_| true)).collect();
+        let dead = purged.into_iter().filter_map(|(index, slot)| Some(self.leave(index, &slot, |_| true)?.0)).collect();
         self.cached_from = self.next();
         self.on_disk.send_modify(|now| now.next = self.last().map_or(0, |last| last.index + 1));
         let before = self.purged.map_or(0, |id| id.index + 1);
@@ -437,8 +436,8 @@ impl LogIndex {
         self.doubtful_from(applied.unwrap_or(0), state)
     }
 
-    /// Purges the log; keeps what the machine needs, and gives what is dead.
-    pub(crate) fn cut_to(&mut self, upto: LogId, needs: impl Fn(u64) -> bool) -> Vec<Position> {
+    /// Purges the log; keeps what the machine needs, and gives what is dead, each as [`Self::leave`] does.
+    pub(crate) fn cut_to(&mut self, upto: LogId, needs: impl Fn(u64) -> bool) -> Vec<(Position, Position)> {
         let mut dead = Vec::new();
         let stays = self.found.split_off(&(upto.index + 1));
         for (index, slot) in std::mem::replace(&mut self.found, stays) {
@@ -459,16 +458,15 @@ impl LogIndex {
         dead
     }
 
-    /// An entry is in the log no more: keeps it where the machine needs it, and gives what is dead by that.
-    fn leave(&mut self, index: u64, slot: &Slot, needs: impl Fn(u64) -> bool) -> Option<Position> {
+    /// An entry is in the log no more: keeps it where the machine needs it, and gives what is dead by that, and what has to be
+    /// on the disk first. A copy that came with a snapshot is the only one there until that of the log is.
+    fn leave(&mut self, index: u64, slot: &Slot, needs: impl Fn(u64) -> bool) -> Option<(Position, Position)> {
         // What came with a snapshot was committed; what lies in the log may be of a leader that lost its place. Where it is the
         // same entry, the log has all of it.
         let is_committed = self.kept.find(index).is_none_or(|(term, _)| term == slot.term);
-        if is_committed && needs(index) {
-            self.kept.insert(index, slot.term, slot.position)
-        } else {
-            Some(slot.position)
-        }
+        let stays = is_committed && needs(index);
+        let dead = if stays { self.kept.insert(index, slot.term, slot.position)? } else { slot.position };
+        Some((dead, slot.position))
     }
 
     pub(crate) fn push(&mut self, entry: &Entry, position: Position) {

@@ -104,8 +104,9 @@ impl GroupLog {
         let mut dead = index.cut_to(upto, |entry| self.needs(entry));
         // Most of it goes at once: on a full disk the mark may need its space. Until the mark is there, the last entry says
         // how far the log went.
-        self.release_after(position, dead.pop().into_iter().chain(index.marked(position)));
-        self.release(dead);
+        let last = dead.pop().map(|(last, _)| last);
+        self.release_after(position, last.into_iter().chain(index.marked(position)));
+        self.journal.release_each(dead);
         Ok(())
     }
 

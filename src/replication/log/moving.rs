@@ -240,7 +240,7 @@ mod tests {
                 (9, Some(of_any)) => {
                     let dead = log.cut_to(log_id(of_any, any), |_| false);
                     // Until the mark is on the disk, only the last of these is still there for sure.
-                    let last = dead.last().map(|at| at.segment);
+                    let last = dead.last().map(|(at, _)| at.segment);
                     let left = recovered(&records, oldest(&log).into_iter().chain(last).chain(mark).min().unwrap_or(0));
                     assert!(left.last() == log.last() && entries(&left).ends_with(&entries(&log)));
                     mark = Some(position.segment);
