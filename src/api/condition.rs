@@ -50,6 +50,7 @@ words! {
         Ready: "All that the spec asks for is there and serves clients.",
         Reconciling: "The operator is on its way to what the spec asks for.",
         Stalled: "The operator cannot get there by itself: a person has to change something.",
+        Serving: "At least one broker serves clients.",
         ReplicationHealthy: "Every shard has a leader, and all of its mirrors are in sync.",
         ScaleComplete: "There are as many brokers as the spec asks for, and all of them belong to the cluster.",
         StorageReady: "Every broker has its volume.",
@@ -69,6 +70,8 @@ words! {
     /// Why a condition is what it is.
     Reason {
         AllServing: "All that is to serve does, in sync.",
+        BrokersServe: "Brokers serve clients: all of them, or some.",
+        NoBrokerServes: "No broker serves clients.",
         Progressing: "Something that was begun goes on by itself.",
         Settled: "There is nothing to do.",
         Paused: "spec.paused is true: the operator changes nothing.",

@@ -21,7 +21,7 @@ use crate::{
         plan::Plan,
         trouble::Trouble,
         update::{Gate, Update},
-        verdict::{Verdict, judge},
+        verdict::{self, Verdict, judge},
     },
     names,
 };
@@ -88,7 +88,7 @@ pub(crate) fn credentials_told(resource: &MessageQueue, observed: &Observed, don
 
 /// The status of a resource for which nothing can be done. What was known of its brokers stays, but for how many there are: a
 /// deletion goes by that where they were never found. Backups are neither made nor looked at, so of them only what was wrong
-/// stays: its alert is not to end.
+/// stays: its alert is not to end. `Serving` is kept true to what is seen, or two short outages would count as one long one.
 pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle: Trouble) -> MessageQueueStatus {
     let Trouble { reason, message, stalls } = obstacle;
     let says = [(ConditionType::Ready, false), (ConditionType::Reconciling, !stalls), (ConditionType::Stalled, stalls)];
@@ -100,6 +100,11 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
         if let Some(said) = status.conditions.iter_mut().find(|it| it.type_ == kind.as_str() && it.status != "False") {
             *said = unknown;
         }
+    }
+    let Verdict { kind, status: serves, reason, message } = verdict::serving(observed);
+    let serving = condition(&status.conditions, kind, serves, reason, message, resource.metadata.generation);
+    if let Some(said) = status.conditions.iter_mut().find(|it| it.type_ == kind.as_str()) {
+        *said = serving;
     }
     let replicas = count(observed.pods.len());
     MessageQueueStatus { replicas, ready_replicas: status.ready_replicas.min(replicas), ..status }
@@ -339,6 +344,20 @@ mod tests {
                 assert_eq!(refused(after.clone()), after, "it is written once");
             }
         }
+    }
+
+    #[test]
+    fn whether_any_broker_serves_is_said_also_while_the_spec_is_refused() {
+        let mut observed = serving();
+        (0..3)
+            .for_each(|ordinal| drop(observed.brokers.insert(ordinal, Ok(node(ordinal, Phase::Starting, Some("c"))))));
+        let mut resource = resource(THREE);
+        resource.status = Some(status(&observed, |_| {}));
+        assert_eq!(says(resource.status.as_ref().unwrap(), ConditionType::Serving).0, "False");
+        observed.brokers.insert(1, Ok(node(1, Phase::Serving, Some("c"))));
+        assert_eq!(says(&status(&observed, |_| {}), ConditionType::Serving).0, "True");
+        let invalid = Trouble { reason: Reason::Invalid, message: "no such hour".to_owned(), stalls: true };
+        assert_eq!(says(&of_obstacle(&resource, &observed, invalid), ConditionType::Serving).0, "True");
     }
 
     #[test]

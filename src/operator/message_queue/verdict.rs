@@ -14,6 +14,7 @@ use crate::{
         endpoints,
         forming::{self, Forming},
         plan::Plan,
+        restart,
         scale::{self, Step},
         shrink,
         trouble::{self, Trouble},
@@ -62,6 +63,7 @@ pub(crate) fn judge(
     let object_going = trouble::of_objects(observed);
     let reconciling = reconciling(cluster, done, &ready, &stalled, [&scale, &storage, &update, &exposed], object_going);
     let mut verdicts = vec![ready, reconciling, stalled, replication, scale, storage, update, certificates, exposed];
+    verdicts.push(serving(observed));
     verdicts.extend(backups::judge(cluster, observed, Timestamp::now()));
     verdicts
 }
@@ -144,6 +146,16 @@ fn ready(
     }
     let brokers = if count == 1 { "1 broker serves".to_owned() } else { format!("{count} brokers serve") };
     verdict(ConditionType::Ready, true, Reason::AllServing, format!("{brokers}, every shard is in sync"))
+}
+
+/// Whether any broker serves. Its time is the one record of how long none has that outlasts pods and operators.
+pub(crate) fn serving(observed: &Observed) -> Verdict {
+    let kind = ConditionType::Serving;
+    if observed.pods.keys().any(|ordinal| restart::serves_clients(observed, *ordinal)) {
+        verdict(kind, true, Reason::BrokersServe, "at least one broker serves clients")
+    } else {
+        verdict(kind, false, Reason::NoBrokerServes, "no broker serves clients; see Ready")
+    }
 }
 
 /// How far the cluster is with what it begins with, where it has not all of that yet.
