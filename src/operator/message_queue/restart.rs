@@ -249,7 +249,8 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<St
 /// at a time, each when what the one before it was given runs: so only those count for how long that are yet to be replaced.
 pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u32> {
     let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
-    let is_long = outdated.iter().filter_map(|it| observed.pods.get(it)).all(|pod| trouble::is_long_unready(pod, now));
+    let mut pods = outdated.iter().filter_map(|ordinal| observed.pods.get(ordinal));
+    let is_long = pods.all(|pod| trouble::is_long_unready(observed, pod, now));
     let is_helped = |ordinal: &u32| !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal);
     outdated.into_iter().find(is_helped).filter(|_| is_long && stands_still(observed))
 }

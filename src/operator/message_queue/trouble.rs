@@ -1,6 +1,6 @@
 //! What keeps brokers from running, as far as Kubernetes says it: which object, why, and what to do. Pure.
 
-use ferrymq_api::{Cluster, Reason};
+use ferrymq_api::{Cluster, ConditionType, Reason};
 use k8s_openapi::{
     api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod},
     jiff::Timestamp,
@@ -59,9 +59,17 @@ pub(crate) fn is_of_template(observed: &Observed) -> bool {
     made_of_it().any(|(_, pod)| cannot_start(pod)) && !made_of_it().any(|(ordinal, _)| observed.serves(ordinal))
 }
 
-/// Whether a pod has not been ready for longer than a restart takes. The cluster's `Ready` does not tell: it is False since the
-/// first broker went, however long the others served after that.
-pub(crate) fn is_long_unready(pod: &Pod, now: Timestamp) -> bool {
+/// Since when no broker has served, as the status says. Its `Ready` does not tell: that is False since the first broker went,
+/// however long the others served after that.
+fn none_serves_since(observed: &Observed) -> Option<Timestamp> {
+    let conditions = &observed.resource.as_ref()?.status.as_ref()?.conditions;
+    let serving = conditions.iter().find(|condition| condition.type_ == ConditionType::Serving.as_str())?;
+    (serving.status == "False").then_some(serving.last_transition_time.0)
+}
+
+/// Whether a broker has not been ready for longer than a restart takes. A pod that was made while none served knows nothing of
+/// those before it, so the status counts for it. An older one knows better: it may have served while no operator looked.
+pub(crate) fn is_long_unready(observed: &Observed, pod: &Pod, now: Timestamp) -> bool {
     let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let since = match conditions.find(|condition| condition.type_ == "Ready") {
         Some(ready) if ready.status == "True" => return false,
@@ -69,8 +77,11 @@ pub(crate) fn is_long_unready(pod: &Pod, now: Timestamp) -> bool {
         // No machine has begun with it.
         None => pod.metadata.creation_timestamp.as_ref(),
     };
-    // The time is its machine's, whose clock may be years ahead.
+    let outage =
+        none_serves_since(observed).filter(|began| pod.creation_timestamp().is_some_and(|made| made.0 >= *began));
+    // The pod's time is its machine's, whose clock may be years ahead.
     since.is_some_and(|since| now.duration_since(since.0).abs() > COMES_BACK_WITHIN)
+        || outage.is_some_and(|began| now.duration_since(began) > COMES_BACK_WITHIN)
 }
 
 /// Whether nothing that is made of what pods are made of now has served for long, though its machines are there: no machine may
@@ -80,7 +91,7 @@ pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
     let is_away = |ordinal| machines::is_away(observed, ordinal);
     made_of_it.peek().is_some()
         && made_of_it.all(|(ordinal, pod)| {
-            is_long_unready(pod, now) && !restart::serves_clients(observed, ordinal) && !is_away(ordinal)
+            is_long_unready(observed, pod, now) && !restart::serves_clients(observed, ordinal) && !is_away(ordinal)
         })
 }
 

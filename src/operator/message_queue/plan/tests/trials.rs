@@ -363,3 +363,53 @@ fn nothing_that_is_put_right_waits_for_a_machine_whose_clock_is_far_ahead() {
     starting_since("23:00:00", 2, &mut observed);
     assert_eq!(overdue_of(MANUAL, &observed).update.unwrap().gate, Gate::Open);
 }
+
+/// A broker's pod was made at this time of day; it answers, and does not serve.
+fn made_anew_at(time: &str, ordinal: u32, observed: &mut Observed) {
+    starting_since(time, ordinal, observed);
+    let made = serde_json::from_value(json!(format!("2026-11-22T{time}Z"))).unwrap();
+    observed.pods.get_mut(&ordinal).unwrap().metadata.creation_timestamp = made;
+}
+
+/// The status has said so of `Serving` since this time of day.
+fn said_since(time: &str, serving: &str, observed: &mut Observed) {
+    let formation = json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
+    let serving = json!({"type": "Serving", "status": serving, "reason": "", "message": "",
+        "lastTransitionTime": format!("2026-11-22T{time}Z")});
+    let mut resource = resource(THREE);
+    resource.status = serde_json::from_value(json!({"formation": formation, "conditions": [serving]})).unwrap();
+    observed.resource = Some(resource);
+}
+
+#[test]
+fn a_pod_that_is_made_anew_again_and_again_keeps_no_spec_waiting_where_none_has_served_for_long() {
+    let mut observed = serving();
+    (0..2).for_each(|ordinal| starting_since("11:00:00", ordinal, &mut observed));
+    made_anew_at("11:59:00", 2, &mut observed);
+    for (time, serving, gate) in
+        [("11:00:00", "True", Gate::Approval), ("11:55:00", "False", Gate::Approval), ("11:00:00", "False", Gate::Open)]
+    {
+        said_since(time, serving, &mut observed);
+        assert_eq!(overdue_of(MANUAL, &observed).update.unwrap().gate, gate, "{serving} since {time}");
+    }
+}
+
+#[test]
+fn a_pod_that_comes_back_as_it_was_again_and_again_keeps_no_other_from_being_replaced() {
+    let mut observed = on_the_way_to_newer(["old", "old", "old"]);
+    with_pods(&mut observed, ["old", "old", "new"], None);
+    starting_since("11:00:00", 2, &mut observed);
+    carry_out(NEWER, &overdue_of(NEWER, &observed), &mut observed);
+    let waits = |observed: &Observed| matches!(overdue_of(NEWER, observed).restart, Restart::Wait(_));
+    (0..2).for_each(|ordinal| made_anew_at("11:59:55", ordinal, &mut observed));
+    said_since("11:59:50", "False", &mut observed);
+    assert!(waits(&observed), "a moment without a majority gives to all what hangs");
+
+    said_since("11:30:00", "False", &mut observed);
+    observed.pods.get_mut(&0).unwrap().metadata.creation_timestamp =
+        serde_json::from_value(json!("2026-11-01T12:00:00Z")).unwrap();
+    assert!(waits(&observed), "orders-0 served until just now, while no operator looked");
+
+    starting_since("11:30:00", 0, &mut observed);
+    assert_eq!(overdue_of(NEWER, &observed).restart, Restart::Replace(0), "nobody is served by waiting");
+}
