@@ -269,6 +269,12 @@ impl Channels {
         self.slots.get(number).is_some_and(|slot| slot.busy)
     }
 
+    /// Whether the client has something to settle on a channel where that would not wait behind a request.
+    pub(crate) fn can_settle(&mut self) -> bool {
+        let has_unsettled = |place: &Place| matches!(place, Place::Open(channel) if channel.unsettled.len() > 0);
+        self.slots.all().any(|slot| !slot.busy && has_unsettled(&slot.place))
+    }
+
     /// Puts a frame behind the request that waits at its number, and gives it back where there is none.
     pub(crate) fn put_behind(&mut self, mut frame: Frame) -> Option<Frame> {
         let Some(slot) = self.slots.get_mut(frame.channel).filter(|slot| slot.busy) else {

@@ -4,14 +4,17 @@
 //! little it has memory that is set apart, and nobody waits for that: where there is none, the first frame that might have to
 //! be kept stays where it is, with all behind it, until a request is answered or there is some. Where no request waits, no
 //! frame needs any.
+//!
+//! Publishers can use up that memory, and keep it until the disk has room. So there is a reserve for connections that may have
+//! acknowledgements behind that frame: docs/decisions/0049-a-reserve-for-who-acknowledges.md.
 
-use ferrymq_core::{Session, Share};
+use ferrymq_core::{Session, Share, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     channel::FRAME_OVERHEAD,
     codec::{self, FrameKind},
-    link::Link,
+    link::{Link, Peer},
 };
 
 /// Where more than this waits behind requests, nothing more is read.
@@ -29,13 +32,17 @@ pub(crate) struct Clog {
     /// Bytes of publishes that wait and that are not in [`Link::incoming`]: what came in one frame.
     pub(crate) publishing_bytes: u64,
     memory: Share,
+    /// Taken last, and given back first.
+    reserve: Share,
     /// There was none for the next frame.
     is_short: bool,
 }
 
 impl Clog {
-    pub(crate) fn new(memory: Share) -> Self {
-        Self { publishing_bytes: 0, memory, is_short: false }
+    pub(crate) fn new(peer: &Peer) -> Self {
+        let memory = peer.memory_of_waiting.share(Work::Reading);
+        let reserve = peer.reserve_of_waiting.share(Work::Reading);
+        Self { publishing_bytes: 0, memory, reserve, is_short: false }
     }
 
     /// Whether nothing more is taken, while so many bytes wait behind requests.
@@ -43,15 +50,22 @@ impl Clog {
         self.is_short || behind > BEHIND_MARK || self.publishing_bytes > PUBLISHING_MARK
     }
 
-    /// Has memory for so many bytes, and for little more; gives whether there is enough.
-    fn pay(&mut self, bytes: u64) -> bool {
-        let (needed, taken) = (bytes.saturating_sub(FREE).next_multiple_of(STEP), self.memory.taken());
+    /// Has memory for so many bytes, and for little more; gives whether there is enough. Whether the reserve may be used
+    /// is asked only where there is no other.
+    fn pay(&mut self, bytes: u64, may_use_reserve: impl FnOnce() -> bool) -> bool {
+        let needed = bytes.saturating_sub(FREE).next_multiple_of(STEP);
+        let taken = self.memory.taken() + self.reserve.taken();
         if needed > taken {
-            return self.memory.try_take(needed - taken);
+            let more = needed - taken;
+            return self.memory.try_take(more) || (may_use_reserve() && self.reserve.try_take(more));
         }
         let spare = if bytes == 0 { 0 } else { STEP };
         if taken > needed + spare {
-            self.memory.give_back(taken - needed);
+            let of_reserve = self.reserve.taken().min(taken - needed);
+            if of_reserve > 0 {
+                self.reserve.give_back(of_reserve);
+            }
+            self.memory.give_back(taken - needed - of_reserve);
         }
         true
     }
@@ -63,7 +77,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     pub(crate) fn admit_frame(&mut self) -> bool {
         let coming = if self.has_waiting() { self.next_that_may_wait() } else { None };
         let frames = self.channels.behind_bytes() + coming.unwrap_or(0);
-        let is_paid = self.clog.pay(frames as u64 + self.clog.publishing_bytes);
+        let bytes = frames as u64 + self.clog.publishing_bytes;
+        let is_paid = self.clog.pay(bytes, || coming.is_some() && self.channels.can_settle());
         self.clog.is_short = !is_paid && coming.is_some();
         !self.is_clogged()
     }

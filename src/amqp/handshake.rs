@@ -79,6 +79,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         memory_of_channels: settings.memory_of_channels.part_of(address.ip()),
         memory_of_deliveries: settings.memory_of_deliveries.part_of(address.ip()),
         memory_of_waiting: settings.memory_of_waiting.part_of(address.ip()),
+        reserve_of_waiting: settings.reserve_of_waiting.part_of(address.ip()),
     };
     Ok(Opened { session, events, peer })
 }

@@ -73,6 +73,8 @@ pub(crate) struct Peer {
     pub(crate) memory_of_deliveries: Memory,
     /// And for what waits in their requests, and behind these.
     pub(crate) memory_of_waiting: Memory,
+    /// And for more of that, where they have something to settle.
+    pub(crate) reserve_of_waiting: Memory,
 }
 
 /// What a connection does while it waits.
@@ -166,7 +168,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
     ) -> Self {
         let incoming = peer.memory.share(Work::Publishing);
         let [unread, kept] = [Work::Reading; 2].map(|work| peer.memory.share(work));
-        let clog = Clog::new(peer.memory_of_waiting.share(Work::Reading));
+        let clog = Clog::new(&peer);
         let heartbeat = peer.heartbeat.map(|interval| Box::pin(sleep_until(Instant::now() + interval / 2)));
         Self {
             session,

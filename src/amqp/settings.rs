@@ -40,6 +40,9 @@ pub struct Settings {
     /// The same for messages in one frame that wait to be published, and for what came behind requests that wait, beyond a few
     /// KiB a connection. Who gets none is not read from until its request is answered, or there is some.
     pub memory_of_waiting: Memory,
+    /// More of that where it is used up, only for connections with deliveries to settle on a channel where no request waits:
+    /// their acknowledgements may be what ends the wait.
+    pub reserve_of_waiting: Memory,
     /// Of the changes of shared prefetches, over all connections.
     pub prefetch_pace: Pace,
     /// Where its connections are counted.
@@ -62,6 +65,7 @@ impl Default for Settings {
             memory_of_deliveries: Memory::default(),
             memory_of_input: Memory::default(),
             memory_of_waiting: Memory::default(),
+            reserve_of_waiting: Memory::default(),
             prefetch_pace: Pace::default(),
             counts: Arc::default(),
         }

@@ -192,6 +192,7 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         memory_of_deliveries: ferrymq_core::Memory::new(node.memory().most() / 2),
         memory_of_input: ferrymq_core::Memory::new(node.memory().most() / 2),
         memory_of_waiting: ferrymq_core::Memory::new(node.memory().most() / 2),
+        reserve_of_waiting: ferrymq_core::Memory::new(node.memory().most() / 4),
         ..ferrymq_amqp::Settings::default()
     });
     let has_tls = configuration.listeners.iter().any(|listener| listener.tls.is_some());

@@ -341,6 +341,46 @@ async fn without_memory_for_what_waits_a_client_is_served_up_to_the_first_frame_
     assert!(matches!(answer, Ok(Method::BasicQosOk(_))), "{answer:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn acknowledgements_behind_publishes_that_wait_are_read_as_far_as_there_is_a_reserve() {
+    const MESSAGES: usize = 40;
+    const MINUTE: Duration = Duration::from_secs(60);
+    // Those on the channel of the publishes would wait in any case, and get none of it.
+    for (channel, settled, reserved) in [(2, 13, 128 << 10), (1, 0, 0)] {
+        let (broker, memory, reserve) = (FakeBroker::new(), Memory::new(1 << 20), Memory::new(256 << 10));
+        let mut others = memory.share(Work::Reading);
+        assert!(others.try_take(1 << 20));
+        let settings =
+            Settings { memory_of_waiting: memory.clone(), reserve_of_waiting: reserve.clone(), ..Settings::default() };
+        let mut worker = Client::connected_with(&broker, settings, 1 << 20).await;
+        worker.open(1).await;
+        worker.open(2).await;
+        worker.declare(1, "q").await;
+        for _ in 0..MESSAGES {
+            worker.publish(1, "q", b"m").await;
+        }
+        worker.sync(1).await;
+        worker.consume(channel, "q", "c").await;
+        let mut tags = Vec::new();
+        for _ in 0..MESSAGES {
+            tags.push(worker.delivered(channel).await.0);
+        }
+        broker.hold_publishes();
+        for delivery_tag in tags {
+            worker.publish(1, "nobody", &[7; 10_000]).await;
+            worker.send(channel, BasicAck { delivery_tag, multiple: false }).await;
+        }
+        let is_empty = |broker: &FakeBroker| broker.depth("q") == Some((0, 0));
+        assert!(tokio::time::timeout(MINUTE, broker.until(is_empty)).await.is_err(), "all was taken");
+        // So many fit into what is free, and the half of the reserve that an address has.
+        assert_eq!((broker.depth("q"), reserve.taken()), (Some((0, MESSAGES - settled)), reserved));
+        broker.release_publishes();
+        tokio::time::timeout(MINUTE, broker.until(is_empty)).await.unwrap();
+        tokio::time::timeout(MINUTE, worker.sync(1)).await.unwrap();
+        assert_eq!((memory.taken(), reserve.taken()), (1 << 20, 0));
+    }
+}
+
 /// A client that does not acknowledge closes while its publish waits, and a message of `q` comes for it then. Gives the client
 /// once the publish may go on.
 async fn closing_behind_a_publish(broker: &FakeBroker, channel: u16, close: Method) -> Client {
