@@ -5,7 +5,10 @@ use std::{collections::VecDeque, io::IoSlice};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use ferrymq_core::is_mostly_empty;
 
-use crate::codec::{self, FRAME_END, Method, OVERHEAD_BYTES};
+use crate::{
+    codec::{self, FRAME_END, Method, OVERHEAD_BYTES},
+    unread::LITTLE,
+};
 
 /// A piece of a body of at least so many bytes is not copied.
 const SHARED_BYTES: usize = 4096;
@@ -115,6 +118,13 @@ impl Output {
         self.peak = self.peak.max(self.len());
         self.advance(count);
         if self.peak > KEPT_BYTES && is_mostly_empty(self.len(), self.peak) {
+            self.renew();
+        }
+    }
+
+    /// The socket takes no more just now. Where little is left, that may stay for ever: nobody is let go for it.
+    pub(crate) fn stalled(&mut self) {
+        if self.peak > KEPT_BYTES && self.len() <= LITTLE {
             self.renew();
         }
     }

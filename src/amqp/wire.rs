@@ -208,10 +208,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.output.slices(&mut slices);
             let socket = Pin::new(&mut self.socket);
-            let written = match &slices[..count] {
-                [one] => ready!(socket.poll_write(cx, one))?,
-                many => ready!(socket.poll_write_vectored(cx, many))?,
+            let polled = match &slices[..count] {
+                [one] => socket.poll_write(cx, one),
+                many => socket.poll_write_vectored(cx, many),
             };
+            if polled.is_pending() {
+                self.output.stalled();
+            }
+            let written = ready!(polled)?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
@@ -286,5 +290,16 @@ mod tests {
         assert!(wire.input().capacity() <= 4 * LEAST_READ);
         assert!(wire.poll_read(&mut Context::from_waker(std::task::Waker::noop())).is_pending());
         assert_eq!(wire.input().capacity(), 0, "none is kept for a client that says nothing");
+    }
+
+    #[tokio::test]
+    async fn a_little_that_the_socket_does_not_take_keeps_nothing_of_the_rest() {
+        let (_client, server) = duplex(400 << 10);
+        let (mut wire, body) = (Wire::new(server, |_| false), Bytes::from(vec![7; 512 << 10]));
+        wire.output.content(1, &[], &body, 128 << 10);
+        let all = wire.output.len();
+        assert!(wire.poll_write(&mut Context::from_waker(std::task::Waker::noop())).is_pending());
+        assert_eq!(wire.output.len(), all - (400 << 10));
+        assert!(body.is_unique());
     }
 }
