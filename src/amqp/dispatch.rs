@@ -45,7 +45,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     /// Does all that can be done: first what waited for answers, and what came behind that.
     pub(crate) async fn serve_frames(&mut self) -> Result<(), Stop> {
         loop {
-            let (number, done) = if let Some((number, then)) = self.answered.pop_front() {
+            let (number, done) = if let Some((number, then)) = self.requests.next_answer() {
                 self.channels.goes_on(number);
                 (number, then(self))
             } else if let Some(frame) = self.channels.next_behind() {

@@ -11,6 +11,7 @@
 //! | `connection.rs` | [`serve`]: a connection from its socket to its end |
 //! | `handshake.rs`, `credentials.rs` | from the first byte to the open virtual host |
 //! | `link.rs` | an open connection: its state, and how it waits for many things at a time |
+//! | `requests.rs` | its requests that wait, and their answers |
 //! | `leave.rs` | the broker stops, and lets its clients go |
 //! | `dispatch.rs` | from a frame to the method that it is |
 //! | `methods/` | one file a method: parse, do, answer |
@@ -62,6 +63,7 @@ mod output;
 mod pace;
 mod patience;
 mod pauses;
+mod requests;
 mod settings;
 mod slots;
 mod stalls;

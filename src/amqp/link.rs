@@ -6,7 +6,6 @@
 //! cannot be served just now keeps nobody from another one.
 
 use std::{
-    collections::VecDeque,
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::{
@@ -34,6 +33,7 @@ use crate::{
     pace::Pace,
     patience::{Patience, unfinished},
     pauses::Resumed,
+    requests::Requests,
     stalls::Stalls,
     unread::{LITTLE, Unread},
     unsettled::Settling,
@@ -103,8 +103,6 @@ pub(crate) struct Alarm {
 
 /// What is done on a connection once a request was answered.
 type Then<'a, S, T> = Box<dyn FnOnce(&mut Link<'a, S, T>) -> Result<(), Stop> + Send + 'a>;
-/// A request that waits.
-type Request<'a, S, T> = Pin<Box<dyn Future<Output = Then<'a, S, T>> + Send + 'a>>;
 
 /// Future that is ready when the broker is to let its clients go.
 pub(crate) type Shutdown = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -137,10 +135,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) alarm: Alarm,
     /// The method that is carried out: class and number.
     pub(crate) method: (u16, u16),
-    /// Requests that wait, at most one a channel.
-    waiting: Vec<(u16, Request<'a, S, T>)>,
-    /// Those that were answered.
-    pub(crate) answered: VecDeque<(u16, Then<'a, S, T>)>,
+    pub(crate) requests: Requests<'a, Then<'a, S, T>>,
     /// Why the connection ends, once nothing waits any more.
     ended: Option<Stop>,
     /// When it ends in any case.
@@ -189,8 +184,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             with_news: Vec::new(),
             alarm: Alarm::default(),
             method: (0, 0),
-            waiting: Vec::new(),
-            answered: VecDeque::new(),
+            requests: Requests::default(),
             ended: None,
             ends_at: None,
             watch: None,
@@ -256,7 +250,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             let then: Then<'a, S, T> = Box::new(move |link| then(link, answer).map_err(|stop| stop.at(method)));
             then
         };
-        self.waiting.push((number, Box::pin(answered)));
+        self.requests.push(number, Box::pin(answered));
         self.channels.waits(number);
         Ok(())
     }
@@ -276,13 +270,13 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Whether a request waits.
     pub(crate) fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+        self.requests.has_waiting()
     }
 
     /// Whether the broker holds back what the client publishes. Nothing else may last for as long as a disk is full.
     pub(crate) fn is_held_back(&self) -> bool {
         let publishes = |number| matches!(self.channels.place(number), Place::Open(channel) if channel.publishing);
-        self.alarm.short || self.waiting.iter().any(|(number, _)| publishes(*number))
+        self.alarm.short || self.requests.waits_on(publishes)
     }
 
     /// Whether so much waits, in requests or behind them, that nothing more is taken.
@@ -301,21 +295,11 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Looks which requests were answered; gives whether there are any.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        let (mut at, before) = (0, self.answered.len());
-        while let Some((number, request)) = self.waiting.get_mut(at) {
-            match request.as_mut().poll(cx) {
-                Poll::Pending => at += 1,
-                Poll::Ready(then) => {
-                    self.answered.push_back((*number, then));
-                    drop(self.waiting.swap_remove(at));
-                }
-            }
-        }
-        if self.answered.len() > before {
+        if self.requests.poll(cx) {
             // The client may have spoken, and not have been listened to.
             self.wire.last_read = Instant::now();
         }
-        !self.answered.is_empty()
+        self.requests.has_answers()
     }
 
     /// Whether the broker stops.
@@ -335,7 +319,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                 return Poll::Ready(Ok(()));
             }
             let is_late = self.ends_at.as_mut().is_some_and(|at| at.as_mut().poll(cx).is_ready());
-            if let Some(stop) = self.ended.take_if(|_| is_late || self.waiting.is_empty()) {
+            if let Some(stop) = self.ended.take_if(|_| is_late || !self.requests.has_waiting()) {
                 return Poll::Ready(Err(stop));
             }
             if self.is_clogged() || self.is_put_off() {

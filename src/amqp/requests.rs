@@ -1,0 +1,93 @@
+//! Requests of a connection that wait, at most one a channel, and their answers until these are followed up.
+
+use std::{
+    collections::VecDeque,
+    future::Future,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use ferrymq_core::is_mostly_empty;
+
+/// Requests that room is kept for. Nothing counts it, and it would outlast the channels that had needed more.
+const ROOM: usize = 32;
+
+/// A request that waits.
+type Request<'a, A> = Pin<Box<dyn Future<Output = A> + Send + 'a>>;
+
+/// Requests and answers, each with the number of its channel.
+pub(crate) struct Requests<'a, A> {
+    waiting: Vec<(u16, Request<'a, A>)>,
+    answered: VecDeque<(u16, A)>,
+}
+
+impl<A> Default for Requests<'_, A> {
+    fn default() -> Self {
+        Self { waiting: Vec::new(), answered: VecDeque::new() }
+    }
+}
+
+impl<'a, A> Requests<'a, A> {
+    pub(crate) fn push(&mut self, number: u16, request: Request<'a, A>) {
+        self.waiting.push((number, request));
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Whether one waits on such a channel.
+    pub(crate) fn waits_on(&self, is_such: impl Fn(u16) -> bool) -> bool {
+        self.waiting.iter().any(|(number, _)| is_such(*number))
+    }
+
+    /// Looks which were answered; gives whether any was just now.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
+        let (mut at, before) = (0, self.answered.len());
+        while let Some((number, request)) = self.waiting.get_mut(at) {
+            match request.as_mut().poll(cx) {
+                Poll::Pending => at += 1,
+                Poll::Ready(answer) => {
+                    self.answered.push_back((*number, answer));
+                    drop(self.waiting.swap_remove(at));
+                }
+            }
+        }
+        self.answered.len() > before
+    }
+
+    pub(crate) fn has_answers(&self) -> bool {
+        !self.answered.is_empty()
+    }
+
+    /// Takes the oldest answer.
+    pub(crate) fn next_answer(&mut self) -> Option<(u16, A)> {
+        let answer = self.answered.pop_front()?;
+        if is_mostly_empty(self.waiting.len(), self.waiting.capacity()) {
+            self.waiting.shrink_to(ROOM);
+        }
+        if is_mostly_empty(self.answered.len(), self.answered.capacity()) {
+            self.answered.shrink_to(ROOM);
+        }
+        Some(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::ready, task::Waker};
+
+    use super::*;
+
+    #[test]
+    fn no_room_is_kept_for_requests_that_waited_once() {
+        let mut requests = Requests::<'_, u16>::default();
+        for number in 1..=2047_u16 {
+            requests.push(number, Box::pin(ready(number)));
+        }
+        assert!(requests.poll(&mut Context::from_waker(Waker::noop())));
+        let answers = std::iter::from_fn(|| requests.next_answer());
+        assert_eq!(answers.filter(|(number, answer)| number == answer).count(), 2047);
+        assert!(requests.waiting.capacity() <= ROOM && requests.answered.capacity() <= ROOM);
+    }
+}
