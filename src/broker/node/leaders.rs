@@ -128,10 +128,10 @@ impl Inner {
         peer.tell(Tell::Notice(self.leads(epoch)).encode());
     }
 
-    /// What other nodes are told. They hear of a shard with one mirror only once it is noted to have begun: until then, who
-    /// takes this node's place begins it again under its number, and its terms and epochs would be taken for those of this one.
+    /// What other nodes are told. They hear of a shard only once it is noted to have begun: until then, those in the places of
+    /// lost mirrors may begin it again under its number, and their terms and epochs would be taken for those of this node.
     pub(super) fn leads(&self, epoch: u64) -> Notice {
-        let may_begin_again = |shard| self.shard_record(shard).is_some_and(|it| it.mirrors == 1 && !it.begun);
+        let may_begin_again = |shard| self.shard_record(shard).is_some_and(|it| !it.begun);
         let shards = self.led().into_iter().filter(|(shard, _)| !may_begin_again(*shard)).collect();
         let accepts = self.willingness.accepts();
         Notice::Leads { shards, alarm: self.shortage(), accepts, epoch, time: task::time_of_day() }

@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn others_hear_who_leads_a_shard_with_one_mirror_only_once_nobody_can_begin_it_again() {
+    async fn others_hear_who_leads_a_shard_only_once_nobody_can_begin_it_again() {
         let node = node().await;
         let membership = Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() };
         node.set_membership(membership).await.unwrap();
@@ -537,7 +537,11 @@ mod tests {
         tokio::time::timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
         assert_eq!(node.leaders.of(1), Some(1));
         let is_told = || matches!(node.leads(0), Notice::Leads { shards, .. } if !shards.is_empty());
-        assert!(!is_told());
+        for mirrors in 1..=3 {
+            record.mirrors = mirrors;
+            group.machine().catalogue.records.shards.insert(1, record.clone());
+            assert!(!is_told(), "with {mirrors} mirrors");
+        }
         record.begun = true;
         group.machine().catalogue.records.shards.insert(1, record);
         assert!(is_told());
