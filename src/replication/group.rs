@@ -130,6 +130,8 @@ pub struct Group<M: Machine> {
     away: Duration,
     /// The voters that this leader is about to write into its log, for as long as that change is under way.
     coming: Mutex<Weak<BTreeSet<NodeId>>>,
+    /// Held while this leader makes itself the only voter, and while it begins to hand over: the two exclude each other.
+    alone_or_handing_over: tokio::sync::Mutex<()>,
 }
 
 impl<M: Machine> Group<M> {
@@ -214,6 +216,7 @@ impl<M: Machine> Group<M> {
             clock: Mutex::default(),
             away: timing.away,
             coming: Mutex::default(),
+            alone_or_handing_over: tokio::sync::Mutex::default(),
         });
         if has_less {
             group.elect_once_filled();
@@ -380,7 +383,15 @@ impl<M: Machine> Group<M> {
     }
 
     /// Asks another voter to lead. Whether it does shows in [`Group::leadership`].
+    ///
+    /// Does nothing where this replica is the only voter, or is becoming that, which it may have begun since the caller looked.
+    /// Only the next term ends a hand-over, and nobody would be left to begin one: this leader would take nothing for good.
     pub async fn transfer_leadership(&self, to: NodeId) {
+        let Ok(_handing_over) = self.alone_or_handing_over.try_lock() else { return };
+        // Also where a change was given up halfway: any other one finishes it.
+        if self.view().sides.last().is_some_and(|voters| self.is_alone_in(voters)) {
+            return;
+        }
         if let Err(error) = self.raft.trigger().transfer_leader(to).await {
             tracing::warn!(group = self.id, to, %error, "leadership was not handed over");
         }

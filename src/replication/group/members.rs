@@ -79,7 +79,9 @@ impl<M: Machine> Group<M> {
             if !still_wanted.await {
                 return Err(self.reconfigure_error("it is not certain that these voters are still wanted"));
             }
-            // That may have taken long. Another leader may have told meanwhile who votes, and knew nothing of these.
+            // No other change keeps a leader from handing over: it may take long just because that one is cut off.
+            let _alone = if self.is_alone_in(voters) { Some(self.alone_or_handing_over.lock().await) } else { None };
+            // All that may have taken long. Another leader may have told meanwhile who votes, and knew nothing of these.
             let now = self.raft.metrics().borrow_watched().clone();
             if now.current_term != leadership.term || !self.hears_majority_of(&now, voters) {
                 return Err(self.reconfigure_error("the term has changed, or too few of these voters answer"));
@@ -149,6 +151,11 @@ impl<M: Machine> Group<M> {
                 changed.map_err(|error| self.reconfigure_error(error))?;
             }
         }
+    }
+
+    /// Whether this replica is the only one of these voters.
+    pub(super) fn is_alone_in(&self, voters: &BTreeSet<NodeId>) -> bool {
+        voters.len() == 1 && voters.contains(&self.node)
     }
 
     /// Once voters are in the log, nothing is committed without a majority of them, not even that they go again.

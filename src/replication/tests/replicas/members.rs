@@ -142,6 +142,23 @@ async fn a_replica_that_forgot_does_not_lead_by_the_members_of_before_while_it_i
     .await;
 }
 
+/// Whoever hands over has chosen the successor a moment before.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_just_become_the_only_voter_goes_on_though_it_is_to_hand_over() {
+    in_time(async {
+        let alone = BTreeSet::from([1]);
+        let cluster = Cluster::begun_by(alone.clone()).await;
+        cluster.reconfigure(&BTreeSet::from([1, 2])).await;
+        cluster.reconfigure(&alone).await;
+        let first = cluster.group(1);
+        first.leadership().wait_for(|now| now.leading).await.unwrap();
+        first.transfer_leadership(2).await;
+        let taken = first.propose(Bytes::from_static(b"a")).await.unwrap().applied().await;
+        assert_eq!(taken.err(), None);
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_members_that_was_given_up_halfway_is_finished_by_whoever_asks_next() {
     in_time(async {
