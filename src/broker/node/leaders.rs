@@ -43,8 +43,10 @@ pub(super) struct Leaders {
 }
 
 /// What is known of another node.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct Other {
+    /// The shards that it leads, by what it told last.
+    leads: BTreeSet<u32>,
     alarm: Option<Shortage>,
     accepts: bool,
     /// How often this node has released or doubted what the other holds: it is to tell anew then.
@@ -107,6 +109,11 @@ impl Leaders {
         self.other(node, |other| other.released = epoch);
     }
 
+    /// Whether another node has a shard among those that it told of last. It stays the last known leader without that.
+    pub(super) fn still_leads(&self, node: NodeId, shard: u32) -> bool {
+        self.other(node, |other| other.leads.contains(&shard))
+    }
+
     /// Whether a node takes leadership.
     pub(super) fn accepts(&self, node: NodeId) -> bool {
         self.other(node, |other| other.accepts)
@@ -157,6 +164,7 @@ impl Inner {
         epoch: u64,
     ) {
         self.leaders.other(from, |other| {
+            other.leads = shards.iter().map(|(shard, _)| *shard).collect();
             other.alarm = alarm;
             other.accepts = accepts;
             other.told = epoch;

@@ -241,16 +241,25 @@ impl Inner {
         })
     }
 
-    /// Shards that have begun or were given up, and whose last known leader is no node any more. Those that most nodes were lost
-    /// of wait for others.
+    /// Shards that have begun or were given up, and that have lost their last known leader. Those that most nodes were lost of
+    /// wait for others.
     fn shards_of_nobody(&self) -> BTreeSet<u32> {
         let begun = self.catalogue(|catalogue| {
             let shards = catalogue.records.shards.iter().filter(|(_, record)| record.has_places());
             let shards = shards.filter(|(id, record)| record.begun || catalogue.given_up.contains(*id));
             shards.map(|(id, _)| *id).filter(|id| catalogue.source_of(*id).is_none()).collect::<Vec<_>>()
         });
-        let is_node = |node: u64| node == self.id() || self.links.peer(node).is_some();
-        begun.unwrap_or_default().into_iter().filter(|shard| !self.leaders.of(*shard).is_some_and(is_node)).collect()
+        begun.unwrap_or_default().into_iter().filter(|shard| self.has_lost_its_leader(*shard)).collect()
+    }
+
+    /// Whether no leader of a shard is known, or the last one is no node any more, or the shard has moved on from it to one that
+    /// was never heard here. That is only a reason to ask all nodes what they have.
+    fn has_lost_its_leader(&self, shard: u32) -> bool {
+        let Some(leader) = self.leaders.of(shard) else { return true };
+        // Its word alone is not enough: it may run on an old copy of its volume, while the right one has the shard.
+        let has_moved_on = !self.leaders.still_leads(leader, shard)
+            && self.shard_record(shard).is_some_and(|record| !record.placed_on.contains(&leader));
+        leader != self.id() && (self.links.peer(leader).is_none() || has_moved_on)
     }
 
     /// The nodes of the cluster: number and ordinal.

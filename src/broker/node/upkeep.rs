@@ -122,7 +122,7 @@ impl Inner {
         self.identity().membership.map(|membership| membership.peers).unwrap_or_default().into_iter().collect()
     }
 
-    fn link_to(&self, nodes: BTreeMap<NodeId, u32>) {
+    pub(super) fn link_to(&self, nodes: BTreeMap<NodeId, u32>) {
         let own = self.id();
         let wanted: HashMap<NodeId, String> = nodes
             .into_iter()

@@ -136,6 +136,29 @@ async fn a_shard_is_not_lost_that_comes_to_a_node_after_that_one_has_answered() 
 }
 
 #[tokio::test]
+async fn a_shard_that_moved_to_a_node_that_was_never_heard_is_replaced_only_where_nothing_is_left_of_it() {
+    let (node, queue, term) = leader().await;
+    let group = lead_catalogue(&node).await;
+    let shards = [0, 1, 2, 3].map(|after| (queue.shard - 1 + after) % 12 + 1);
+    let [with_a_copy, still_led, still_placed, nowhere] = shards;
+    for shard in shards {
+        group.machine().catalogue.apply(Command::ShardBegun { shard });
+    }
+    group.machine().catalogue.records.shards.get_mut(&still_placed).unwrap().placed_on = BTreeSet::from([2]);
+    // The catalogue does not have the leader of before, so that only this node is asked what it has.
+    node.link_to(BTreeMap::from([(2, 1)]));
+    node.on_leads(2, shards.map(|shard| (shard, term + 1)).into(), None, true, 0);
+    node.on_leads(2, vec![(still_led, term + 1)], None, true, 0);
+    assert_eq!(node.shards_of_nobody(), BTreeSet::from([with_a_copy, nowhere]));
+
+    let mut before = BTreeSet::new();
+    for is_replaced in [false, true] {
+        node.replace_lost_shards(&mut before).await;
+        assert_eq!(shards.map(|shard| node.shard_record(shard).is_none()), [false, false, false, is_replaced]);
+    }
+}
+
+#[tokio::test]
 async fn a_node_says_how_much_it_had_of_a_shard_that_it_let_go_of() {
     let (node, shard, last) = having_let_go().await;
     assert!(last > (0, 0));
