@@ -19,7 +19,7 @@ use crate::{
     TopicRemoval, TopicView, UserDeclaration, UserRemoval, UserTaken, UserView, ZoneOfNode, limits, routes,
 };
 
-/// The longest that a call may take, but [`Client::hand_over`].
+/// The longest that a call may take, but [`Client::hand_over`]. A declaration is two calls.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest that [`Client::hand_over`] may take: the node itself gives up after 20 seconds.
@@ -422,8 +422,7 @@ impl Client {
     ///
     /// [`CallError`].
     pub async fn declare_topic(&self, topic: &TopicDeclaration) -> Result<TopicView, CallError> {
-        let body = written(routes::TOPIC, topic)?;
-        let (status, body) = self.call(Method::PUT, routes::TOPIC, body, self.timeout).await?;
+        let (status, body) = self.declare(routes::TOPIC, topic).await?;
         self.read(routes::TOPIC, status, &body)
     }
 
@@ -452,8 +451,7 @@ impl Client {
     /// [`CallError`]; refused as [`Incompatible`](crate::Reason::Incompatible) where the cluster itself has a user of that
     /// name.
     pub async fn declare_user(&self, user: &UserDeclaration) -> Result<UserView, CallError> {
-        let body = written(routes::USER, user)?;
-        let (status, body) = self.call(Method::PUT, routes::USER, body, self.timeout).await?;
+        let (status, body) = self.declare(routes::USER, user).await?;
         self.read(routes::USER, status, &body)
     }
 
@@ -473,7 +471,7 @@ impl Client {
     ///
     /// [`CallError`].
     pub async fn put_user(&self, user: &NewUser) -> Result<Option<UserTaken>, CallError> {
-        let (status, body) = self.call(Method::PUT, routes::USERS, written(routes::USERS, user)?, self.timeout).await?;
+        let (status, body) = self.declare(routes::USERS, user).await?;
         if status == StatusCode::NO_CONTENT { Ok(None) } else { self.read(routes::USERS, status, &body) }
     }
 

@@ -14,6 +14,7 @@
 //! | `archive.rs` | where a cluster's archive is, how it is with it, and backups |
 //! | `placement.rs` | where a node is; one that is emptied, and goes; most of them lost |
 //! | `topic.rs`, `user.rs` | a topic and a user, as they are declared, and as they are |
+//! | `seen.rs` | how a declaration says when it was sent |
 //! | `error.rs` | why a call was refused |
 //! | `port.rs` | [`AdminPort`]: what `management` serves |
 //! | `routes.rs` | where each call is served |
@@ -34,6 +35,7 @@ mod lists;
 mod placement;
 mod port;
 pub mod routes;
+mod seen;
 mod status;
 mod topic;
 mod user;
@@ -52,6 +54,7 @@ pub use limits::with_patience;
 pub use listen::listen;
 pub use placement::{Draining, NodeRemoval, RecoveryRequest, RecoveryView, ShardLoss, ShardRemoval, ZoneOfNode};
 pub use port::AdminPort;
+pub use seen::{AsSeen, CatalogueView};
 pub use status::{
     CertificatePurpose, CertificateView, ClusterStatus, DiskUse, NodeStatus, NodeView, Phase, Safety, ShardView,
 };

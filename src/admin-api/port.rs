@@ -3,10 +3,10 @@
 use std::future::Future;
 
 use crate::{
-    AdminError, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation, NewUser, NodeRemoval,
-    NodeStatus, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
-    ZoneOfNode,
+    AdminError, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining, Formation, NewUser,
+    NodeRemoval, NodeStatus, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration,
+    TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView,
+    UsersAfter, ZoneOfNode,
 };
 
 /// A node, as the admin API sees it. Cheap to clone. Every call is bounded in time.
@@ -51,8 +51,15 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
     /// Removes a backup, and what no other needs; success where it is not there.
     fn remove_backup(&self, removal: BackupRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
+    /// How far the catalogue is; refused by a node without a majority. Declarations name that as [`seen`](crate::AsSeen::seen).
+    fn catalogue(&self) -> impl Future<Output = Result<CatalogueView, AdminError>> + Send;
+
     /// Declares a topic.
-    fn declare_topic(&self, topic: TopicDeclaration) -> impl Future<Output = Result<TopicView, AdminError>> + Send;
+    fn declare_topic(
+        &self,
+        topic: TopicDeclaration,
+        seen: Option<u64>,
+    ) -> impl Future<Output = Result<TopicView, AdminError>> + Send;
 
     /// All topics, with every change that was answered before; refused by a node without a majority.
     fn topics(&self) -> impl Future<Output = Result<TopicList, AdminError>> + Send;
@@ -65,7 +72,11 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
     fn remove_topic(&self, removal: TopicRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Declares a user.
-    fn declare_user(&self, user: UserDeclaration) -> impl Future<Output = Result<UserView, AdminError>> + Send;
+    fn declare_user(
+        &self,
+        user: UserDeclaration,
+        seen: Option<u64>,
+    ) -> impl Future<Output = Result<UserView, AdminError>> + Send;
 
     /// A part of the users, or all of them, with every change that was answered before; refused by a node without a majority.
     fn users_after(&self, after: UsersAfter) -> impl Future<Output = Result<UserList, AdminError>> + Send;
@@ -75,5 +86,5 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
 
     /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. The name of
     /// a declared user is refused with [`Reason::Owned`](crate::Reason::Owned), and nothing changes.
-    fn put_user(&self, user: NewUser) -> impl Future<Output = Result<UserTaken, AdminError>> + Send;
+    fn put_user(&self, user: NewUser, seen: Option<u64>) -> impl Future<Output = Result<UserTaken, AdminError>> + Send;
 }

@@ -44,6 +44,10 @@ pub const RECOVERY: &str = "/admin/v1/recovery";
 /// [`BackupRemoval`](crate::BackupRemoval) as its body: 204.
 pub const BACKUP: &str = "/admin/v1/backup";
 
+/// `GET`: [`CatalogueView`](crate::CatalogueView). What is `PUT` at the routes of topics and users may name it: see
+/// [`AsSeen`](crate::AsSeen).
+pub const CATALOGUE: &str = "/admin/v1/catalogue";
+
 /// `PUT` a [`TopicDeclaration`](crate::TopicDeclaration): [`TopicView`](crate::TopicView). `DELETE` with a
 /// [`TopicRemoval`](crate::TopicRemoval) as its body: 204.
 pub const TOPIC: &str = "/admin/v1/topic";

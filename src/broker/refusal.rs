@@ -25,7 +25,9 @@ pub(crate) fn refusal_of(why: Denied, host: &str) -> Refusal {
         Denied::Owned { owner } => Refusal::Forbidden { reason: format!("it belongs to topic {owner}") },
         Denied::NotAdopted { name, .. } => Refusal::Forbidden { reason: format!("'{name}' was there before") },
         Denied::Not { reason } => Refusal::Unavailable { reason },
-        Denied::Overtaken => unavailable("a broker has just come or gone, or a drain has begun or ended; try again"),
+        Denied::Overtaken => unavailable(
+            "another change came first, such as a declaration, a drain, or a broker that has come or gone; try again",
+        ),
         Denied::UserOfCluster { name } => {
             Refusal::Forbidden { reason: format!("user '{name}' belongs to the cluster itself, and may do everything") }
         }

@@ -6,10 +6,10 @@ use std::{
 };
 
 use ferrymq_admin_api::{
-    AdminError, AdminPort, BackupRemoval, BackupRequest, BackupState, BackupView, ClusterStatus, Draining, Formation,
-    NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
-    TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserDeclared, UserList,
-    UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
+    AdminError, AdminPort, BackupRemoval, BackupRequest, BackupState, BackupView, CatalogueView, ClusterStatus,
+    Draining, Formation, NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety,
+    ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
+    UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 
 #[derive(Clone, Default)]
@@ -25,6 +25,7 @@ struct State {
     topics: Vec<TopicDeclaration>,
     users: Vec<String>,
     declared: Vec<UserView>,
+    seen: Vec<Option<u64>>,
 }
 
 impl FakeNode {
@@ -49,6 +50,11 @@ impl FakeNode {
 
     pub(crate) fn users(&self) -> Vec<String> {
         self.state().users.clone()
+    }
+
+    /// The entry that each declaration has named.
+    pub(crate) fn seen(&self) -> Vec<Option<u64>> {
+        self.state().seen.clone()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -181,8 +187,14 @@ impl AdminPort for FakeNode {
         self.formed().await
     }
 
-    async fn declare_topic(&self, topic: TopicDeclaration) -> Result<TopicView, AdminError> {
+    async fn catalogue(&self) -> Result<CatalogueView, AdminError> {
         self.formed().await?;
+        Ok(CatalogueView { entry: 7 })
+    }
+
+    async fn declare_topic(&self, topic: TopicDeclaration, seen: Option<u64>) -> Result<TopicView, AdminError> {
+        self.formed().await?;
+        self.state().seen.push(seen);
         self.state().topics.push(topic.clone());
         Ok(view(topic))
     }
@@ -206,11 +218,12 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn declare_user(&self, user: UserDeclaration) -> Result<UserView, AdminError> {
+    async fn declare_user(&self, user: UserDeclaration, seen: Option<u64>) -> Result<UserView, AdminError> {
         self.formed().await?;
         let UserDeclaration { name, owner, password_version, permissions, .. } = user;
         let view =
             UserView { name, declared: Some(UserDeclared { owner: Some(owner), password_version, permissions }) };
+        self.state().seen.push(seen);
         self.state().declared.push(view.clone());
         Ok(view)
     }
@@ -226,8 +239,9 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn put_user(&self, user: NewUser) -> Result<UserTaken, AdminError> {
+    async fn put_user(&self, user: NewUser, seen: Option<u64>) -> Result<UserTaken, AdminError> {
         self.formed().await?;
+        self.state().seen.push(seen);
         self.state().users.push(user.name);
         Ok(UserTaken { stamp: "stamp".to_owned() })
     }

@@ -2,10 +2,10 @@
 
 use axum::{extract::State, http::StatusCode};
 use ferrymq_admin_api::{
-    AdminPort, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation, NewUser, NodeRemoval,
-    NodeStatus, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
-    ZoneOfNode,
+    AdminPort, AsSeen, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining, Formation,
+    NewUser, NodeRemoval, NodeStatus, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
+    TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval,
+    UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 
 use crate::{
@@ -90,11 +90,15 @@ pub(crate) async fn remove_backup<P: AdminPort>(
     Ok(StatusCode::NO_CONTENT)
 }
 
+pub(crate) async fn catalogue<P: AdminPort>(State(port): State<P>) -> Answer<Json<CatalogueView>> {
+    Ok(Json(port.catalogue().await?))
+}
+
 pub(crate) async fn declare_topic<P: AdminPort>(
     State(port): State<P>,
-    Json(topic): Json<TopicDeclaration>,
+    Json(AsSeen { declaration, seen }): Json<AsSeen<TopicDeclaration>>,
 ) -> Answer<Json<TopicView>> {
-    Ok(Json(port.declare_topic(topic).await?))
+    Ok(Json(port.declare_topic(declaration, seen).await?))
 }
 
 pub(crate) async fn topics<P: AdminPort>(State(port): State<P>) -> Answer<Json<TopicList>> {
@@ -118,9 +122,9 @@ pub(crate) async fn remove_topic<P: AdminPort>(
 
 pub(crate) async fn declare_user<P: AdminPort>(
     State(port): State<P>,
-    Json(user): Json<UserDeclaration>,
+    Json(AsSeen { declaration, seen }): Json<AsSeen<UserDeclaration>>,
 ) -> Answer<Json<UserView>> {
-    Ok(Json(port.declare_user(user).await?))
+    Ok(Json(port.declare_user(declaration, seen).await?))
 }
 
 pub(crate) async fn users<P: AdminPort>(State(port): State<P>) -> Answer<Json<Vec<UserView>>> {
@@ -144,7 +148,7 @@ pub(crate) async fn remove_user<P: AdminPort>(
 
 pub(crate) async fn put_user<P: AdminPort>(
     State(port): State<P>,
-    Json(user): Json<NewUser>,
+    Json(AsSeen { declaration, seen }): Json<AsSeen<NewUser>>,
 ) -> Answer<Json<UserTaken>> {
-    Ok(Json(port.put_user(user).await?))
+    Ok(Json(port.put_user(declaration, seen).await?))
 }

@@ -28,6 +28,7 @@ pub fn router<P: AdminPort>(port: P, token: Token) -> Router {
         .route(routes::SHARDS, delete(handlers::give_up_shard::<P>))
         .route(routes::RECOVERY, post(handlers::recover::<P>))
         .route(routes::BACKUP, post(handlers::back_up::<P>).delete(handlers::remove_backup::<P>))
+        .route(routes::CATALOGUE, get(handlers::catalogue::<P>))
         .route(routes::TOPIC, put(handlers::declare_topic::<P>).delete(handlers::remove_topic::<P>))
         .route(routes::TOPICS, get(handlers::topics::<P>))
         .route(routes::TOPICS_AFTER, post(handlers::topics_after::<P>))

@@ -129,6 +129,7 @@ async fn every_call_of_the_client_is_answered() {
     };
     let view = client.declare_user(&declaration).await.unwrap();
     assert_eq!(view.declared.as_ref().and_then(|declared| declared.owner.clone()), Some(declaration.owner));
+    assert_eq!(node.seen(), [Some(7); 3], "each declaration says how far the catalogue was");
     let whole = served.call("GET", routes::USERS, "").await;
     assert!(whole.contains("\r\n\r\n[{\"name\":\"reader\""), "as an earlier build asks: {whole}");
     assert_eq!(client.users().await.unwrap(), [view]);
@@ -137,6 +138,15 @@ async fn every_call_of_the_client_is_answered() {
     assert_eq!(client.users().await.unwrap(), []);
     client.hand_over().await.unwrap();
     assert!(node.handed_over());
+}
+
+#[tokio::test]
+async fn a_declaration_of_an_earlier_build_names_no_entry_and_is_taken() {
+    let node = FakeNode::serving();
+    let served = Served::start(node.clone()).await;
+    let answer = served.call("PUT", routes::TOPIC, &serde_json::to_string(&topic("invoices")).unwrap()).await;
+    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    assert_eq!(node.seen(), [None]);
 }
 
 #[tokio::test]

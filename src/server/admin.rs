@@ -3,11 +3,11 @@
 use std::{path::PathBuf, time::Duration};
 
 use ferrymq_admin_api::{
-    AdminError, AdminPort, Adoption, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Draining, Formation,
-    NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase, QueueInTopic, QueueView, Reason, RecoveryRequest,
-    RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView, TopicBinding, TopicDeclaration, TopicList, TopicLog,
-    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter,
-    ZoneOfNode,
+    AdminError, AdminPort, Adoption, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining,
+    Formation, NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase, QueueInTopic, QueueView, Reason,
+    RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView, TopicBinding, TopicDeclaration,
+    TopicList, TopicLog, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken,
+    UserView, UsersAfter, ZoneOfNode,
 };
 use ferrymq_broker::{self as broker, FormError, Node, PlacementRefusal, TopicPage, TopicRefusal};
 
@@ -191,10 +191,16 @@ impl AdminPort for Port {
             .map_err(|reason| AdminError::new(Reason::Unavailable, reason))
     }
 
-    async fn declare_topic(&self, topic: TopicDeclaration) -> Result<TopicView, AdminError> {
+    async fn catalogue(&self) -> Result<CatalogueView, AdminError> {
+        self.formed()?;
+        let entry = self.node.catalogue_entry().await;
+        entry.map(|entry| CatalogueView { entry }).map_err(|why| AdminError::new(Reason::Unavailable, why.to_string()))
+    }
+
+    async fn declare_topic(&self, topic: TopicDeclaration, seen: Option<u64>) -> Result<TopicView, AdminError> {
         self.formed()?;
         let topic = topic_of(topic)?;
-        self.node.declare_topic(topic).await.map(view_of).map_err(refused)
+        self.node.declare_topic(topic, seen).await.map(view_of).map_err(refused)
     }
 
     async fn topics(&self) -> Result<TopicList, AdminError> {
@@ -217,9 +223,9 @@ impl AdminPort for Port {
             .map_err(refused)
     }
 
-    async fn declare_user(&self, user: UserDeclaration) -> Result<UserView, AdminError> {
+    async fn declare_user(&self, user: UserDeclaration, seen: Option<u64>) -> Result<UserView, AdminError> {
         self.formed()?;
-        self.node.declare_user(users::user_of(user)).await.map(users::view_of).map_err(users::refused)
+        self.node.declare_user(users::user_of(user), seen).await.map(users::view_of).map_err(users::refused)
     }
 
     async fn users_after(&self, UsersAfter { after, limit }: UsersAfter) -> Result<UserList, AdminError> {
@@ -233,9 +239,10 @@ impl AdminPort for Port {
         self.node.remove_user(&name, &owner_uid, delete).await.map_err(users::refused)
     }
 
-    async fn put_user(&self, user: NewUser) -> Result<UserTaken, AdminError> {
+    async fn put_user(&self, user: NewUser, seen: Option<u64>) -> Result<UserTaken, AdminError> {
         self.formed()?;
-        let stamp = self.node.put_user(user.name, user.password, user.loopback_only).await.map_err(users::refused)?;
+        let NewUser { name, password, loopback_only } = user;
+        let stamp = self.node.put_user(name, password, loopback_only, seen).await.map_err(users::refused)?;
         Ok(UserTaken { stamp })
     }
 }

@@ -136,7 +136,8 @@ pub(crate) enum Denied {
     FewerPartitions { name: String, partitions: u32 },
     /// The user is one that the cluster was formed with.
     UserOfCluster { name: String },
-    /// The nodes have changed since whoever asked looked at them. Said by the leader, and only to who told it how far it had seen.
+    /// The nodes, or what is declared, have changed since whoever asked looked. Said by the leader, and only to who told it how far it
+    /// had seen.
     Overtaken,
 }
 

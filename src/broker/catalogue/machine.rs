@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::{
     Catalogue,
+    changes::{Changes, Subject},
     command::{Answer, Command, Denied},
     logs::{LogRecords, MOST_PARTITIONS},
     records::Records,
@@ -49,16 +50,15 @@ pub(crate) struct CatalogueMachine {
     /// The highest level that this node supports.
     pub(crate) supports: u32,
     is_outgrown: bool,
-    /// No command behind this entry has changed who is a node, or who is being emptied. Not known of a snapshot until a command
-    /// follows it. That is not saved, and no command goes by it.
-    same_nodes_since: Option<u64>,
+    changes: Changes,
 }
 
 impl CatalogueMachine {
     pub(crate) fn new() -> (Self, watch::Receiver<u64>) {
         let (applied, watch) = watch::channel(0);
         let (catalogue, users) = (Catalogue::default(), watch::channel(0).0);
-        (Self { catalogue, applied, users, supports: LATEST_LEVEL, is_outgrown: false, same_nodes_since: None }, watch)
+        let changes = Changes::default();
+        (Self { catalogue, applied, users, supports: LATEST_LEVEL, is_outgrown: false, changes }, watch)
     }
 
     /// What changes whenever a user does.
@@ -66,9 +66,9 @@ impl CatalogueMachine {
         self.users.subscribe()
     }
 
-    /// Whether it is certain that no node has come or gone behind this entry, and that no drain has begun or ended.
-    pub(crate) fn has_same_nodes_since(&self, index: u64) -> bool {
-        self.same_nodes_since.is_some_and(|since| since <= index)
+    /// Whether it is certain that something has not changed behind this entry.
+    pub(crate) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
+        self.changes.is_same_since(subject, index)
     }
 
     fn tell_users(&self) {
@@ -98,15 +98,17 @@ impl Machine for CatalogueMachine {
         self.is_outgrown |= command.is_none();
         // A node goes only as it is being emptied, or as the numbers of nodes are counted on.
         let (next_node, draining) = (self.catalogue.records.next_node, self.catalogue.draining.clone());
+        let subject = command.as_ref().map(Subject::of);
         let answer = match command {
             Some(command) => self.catalogue.apply(command),
             None => Answer::Denied(Denied::Not { reason: "the command is of a newer version".into() }),
         };
-        if next_node != self.catalogue.records.next_node || draining != self.catalogue.draining {
-            self.same_nodes_since = Some(at.index);
-        } else if self.same_nodes_since.is_none() {
-            self.same_nodes_since = Some(at.index.saturating_sub(1));
-        }
+        let changed = subject.filter(|subject| match subject {
+            Subject::Nodes => next_node != self.catalogue.records.next_node || draining != self.catalogue.draining,
+            // Also the removal of what is not there: its declaration may be on its way.
+            Subject::Declared(_) => !matches!(answer, Answer::Denied(_)),
+        });
+        self.changes.note(at.index, changed);
         self.is_outgrown |= self.catalogue.level > self.supports;
         if !self.is_outgrown {
             self.applied.send_replace(at.index);
@@ -168,7 +170,7 @@ impl CatalogueMachine {
             return Err(OUTGROWN.into());
         }
         self.catalogue = saved;
-        self.same_nodes_since = None;
+        self.changes = Changes::default();
         self.catalogue.user_index.version = version;
         self.applied.send_modify(|_| ());
         self.tell_users();
@@ -252,7 +254,7 @@ mod tests {
         let mut is_same_behind = |index, seen| {
             let command = CatalogueMachine::encode(&Command::ShardBegun { shard: 1 }).unwrap();
             machine.apply(Applied { index, term: 1, time: 0 }, command, &mut Vec::new());
-            let is_same = machine.has_same_nodes_since(seen);
+            let is_same = machine.is_same_since(Subject::Nodes, seen);
             machine.take(&machine.saved()).unwrap();
             is_same
         };

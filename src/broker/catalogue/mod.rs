@@ -18,11 +18,13 @@
 //! | `offsets.rs` | the offsets that logs skip, as they may have lost their ends |
 //! | `restoration.rs` | a cluster that begins with what another one had |
 //! | `parts.rs` | that one's catalogue, where it is too large for one command |
+//! | `changes.rs` | what the last entries have changed, for commands that come late |
 //! | `machine.rs` | the catalogue as a replicated machine |
 //! | `recorded.rs`, `recorded/` | logs of earlier versions, for tests: each version must make the same of them |
 //! | `timing.rs` | how long something takes, for tests |
 
 mod apply;
+mod changes;
 mod command;
 mod comparisons;
 mod declared;
@@ -44,6 +46,7 @@ mod topics;
 mod unused;
 mod users;
 
+pub(crate) use changes::Subject;
 pub(crate) use command::{Answer, Command, Denied};
 pub(crate) use declared::Declared;
 pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};

@@ -24,7 +24,7 @@ pub(crate) enum Call {
     Adopt { cluster_id: String, node: u64, uuid: String, peers: Vec<(u64, u32)> },
     /// Take me in.
     Join { ordinal: u32, uuid: String, zone: Option<String>, version: String },
-    /// Propose a command of the catalogue; where an entry is named, only if the nodes are as they were at that one. An earlier
+    /// Propose a command of the catalogue; where an entry is named, only if its subject is as it was at that one. An earlier
     /// version names none, and proposes in any case.
     Propose { command: Vec<u8>, seen: Option<u64> },
     /// How many messages and consumers do these queues of a shard that you lead have? For a client, that is not answered

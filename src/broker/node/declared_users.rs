@@ -117,7 +117,7 @@ impl From<Denied> for UserRefusal {
 }
 
 impl Inner {
-    pub(super) async fn declare_user_as(&self, user: User) -> Result<UserView, UserRefusal> {
+    pub(super) async fn declare_user_as(&self, user: User, mut seen: Option<u64>) -> Result<UserView, UserRefusal> {
         check(&user)?;
         let password = user.password.clone();
         let spec = spec_of(user);
@@ -133,8 +133,8 @@ impl Inner {
                     Some(hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?)
                 }
             };
-            if let Answer::Denied(why) = self.change(Command::DeclareUser { user: spec.clone(), password_hash }).await?
-            {
+            let command = Command::DeclareUser { user: spec.clone(), password_hash };
+            if let Answer::Denied(why) = self.change_as_seen(command, &mut seen).await? {
                 return Err(why.into());
             }
         }

@@ -59,6 +59,7 @@ pub(super) async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachin
         applied,
         reconfiguring: tokio::sync::Mutex::default(),
         proposing: tokio::sync::Mutex::default(),
+        declaring: Default::default(),
         currency: Currency::default(),
         since: Instant::now(),
     };

@@ -7,7 +7,7 @@
 //! | `inner.rs` | [`Inner`]: what all parts share |
 //! | `ports.rs` | the node as the port of front ends |
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
-//! | `proposing.rs` | how a command gets into the catalogue's log, unless the nodes have changed since it was decided |
+//! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
 //! | `deletion.rs` | the one way in which a queue is deleted |
 //! | `renewal.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |

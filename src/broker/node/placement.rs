@@ -101,9 +101,7 @@ impl Inner {
 
     /// Changes the catalogue by what a look at the nodes has found, unless they have changed behind the entry `seen`.
     pub(super) async fn place_as_seen(&self, command: Command, seen: u64) -> Result<(), PlacementRefusal> {
-        let (index, answer) = self.commit(command, Some(seen)).await?;
-        self.wait_applied(index).await;
-        placed(answer)
+        placed(self.change_as_seen(command, &mut Some(seen)).await?)
     }
 
     /// Lets go of shards that were placed elsewhere, and that this node is no member of any more.

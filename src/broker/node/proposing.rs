@@ -1,12 +1,22 @@
-//! How a command gets into the catalogue's log. One that was decided by a look at the nodes may be held up for any time on its way,
-//! and does not get in where they have changed since: docs/decisions/0052-commands-that-come-late.md.
+//! How a command gets into the catalogue's log. It may be held up for any time on its way. One that was decided by a look at the
+//! nodes does not get in where they have changed since (docs/decisions/0052-commands-that-come-late.md), nor a declaration where
+//! another one has come first (docs/decisions/0051-declarations-that-come-late.md).
 
 use bytes::Bytes;
+use ferrymq_core::Refusal;
 use ferrymq_replication::{Pending, ProposeError};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
-use super::{Inner, inner::OpenCatalogue};
+use super::{
+    Inner,
+    inner::OpenCatalogue,
+    requests::{ATTEMPT, PAUSE},
+};
 use crate::{
-    catalogue::{Answer, CatalogueMachine, Command, Denied},
+    catalogue::{Answer, CatalogueMachine, Command, Denied, Subject},
     link::encode,
 };
 
@@ -19,36 +29,61 @@ impl Inner {
             by_commands.max(open.group.applied())
         })
     }
+
+    /// As [`Inner::change`], unless the command's subject has changed behind the entry `seen`. Where it takes effect, that becomes
+    /// its own entry: the next step of the same work is not overtaken by this one.
+    pub(super) async fn change_as_seen(&self, command: Command, seen: &mut Option<u64>) -> Result<Answer, Refusal> {
+        let (index, answer) = self.commit(command, *seen).await?;
+        self.wait_applied(index).await;
+        if !matches!(answer, Answer::Denied(_)) {
+            *seen = seen.and(Some(index));
+        }
+        Ok(answer)
+    }
 }
 
 impl OpenCatalogue {
+    /// What is held while a command of this subject is put into the log.
+    fn turn_of(&self, subject: Subject) -> &Mutex<()> {
+        match subject {
+            Subject::Nodes => &self.proposing,
+            Subject::Declared(hash) => &self.declaring[hash as usize % self.declaring.len()],
+        }
+    }
+
     /// Takes a command for the log.
-    pub(super) async fn propose(&self, command: Bytes) -> Result<Pending, ProposeError> {
-        let _turn = self.proposing.lock().await;
+    pub(super) async fn propose(&self, command: Bytes, subject: Subject) -> Result<Pending, ProposeError> {
+        let _turn = self.turn_of(subject).lock().await;
         self.group.propose(command).await
     }
 
-    /// Has a command applied, unless the nodes have changed behind the entry `seen`. Gives the entry at which that was decided, and
-    /// the answer. Nothing else is proposed for the time of one commit.
+    /// Has a command applied, unless its subject has changed behind the entry `seen`. Gives the entry at which that was decided,
+    /// and the answer. Nothing else of that subject is proposed for the time of two commits.
     pub(super) async fn propose_unless_overtaken(
         &self,
         command: Bytes,
+        subject: Subject,
         seen: u64,
     ) -> Result<(u64, Vec<u8>), ProposeError> {
         let nothing =
             CatalogueMachine::encode(&Command::NOTHING).map_err(|error| ProposeError::Stopped(error.to_string()))?;
-        let turn = self.proposing.lock().await;
-        let term = self.group.leadership().borrow().term;
+        let _turn = self.turn_of(subject).lock().await;
+        let term_now = || self.group.leadership().borrow().term;
+        let term = term_now();
         // Behind this, the machine has all that is in the log: also what nobody waits for any more.
         let (index, _) = self.group.propose_in(term, nothing).await?.applied().await?;
-        if !self.group.machine().has_same_nodes_since(seen) {
+        if !self.group.machine().is_same_since(subject, seen) {
             return Ok((index, encode(&Answer::Denied(Denied::Overtaken)).to_vec()));
         }
-        // This node may be held up here, too, and lead again after another one has.
-        let pending = self.group.propose_in(term, command).await?;
-        drop(turn);
-        let (index, answer) = pending.applied().await?;
-        Ok((index, answer.to_vec()))
+        let until = Instant::now() + ATTEMPT;
+        loop {
+            // This node may be held up here, too, and lead again after another one has.
+            match self.group.propose_in(term, command.clone()).await?.applied().await {
+                // On slow disks its lease has run out over the first commit, and would again if all began anew.
+                Err(ProposeError::NotLeader) if term_now() == term && Instant::now() < until => sleep(PAUSE).await,
+                outcome => return outcome.map(|(index, answer)| (index, answer.to_vec())),
+            }
+        }
     }
 }
 

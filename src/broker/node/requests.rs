@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{Inner, QueuePlace};
 use crate::{
-    catalogue::{Answer, CatalogueMachine, Command, Denied, Owner},
+    catalogue::{Answer, CatalogueMachine, Command, Denied, Owner, Subject},
     gateway::{Left, Submit, Waiter, complete, missed},
     link::{Attachment, Call, GetReply, Notice, QueueCounts, Reply, Tell, decode, encode},
     refusal::unavailable,
@@ -41,9 +41,7 @@ impl Inner {
     /// Changes the catalogue, and waits a while for this node's own copy to have the change. That may never come, as to a node
     /// that has removed itself.
     pub(crate) async fn change(&self, command: Command) -> Result<Answer, Refusal> {
-        let (index, answer) = self.commit(command, None).await?;
-        self.wait_applied(index).await;
-        Ok(answer)
+        self.change_as_seen(command, &mut None).await
     }
 
     /// The same, but refused where this node's own copy does not get the change: what a client publishes next is routed by that.
@@ -57,8 +55,8 @@ impl Inner {
         Ok(answer)
     }
 
-    /// Has the catalogue's leader apply a command; gives the entry that it is, and the answer. One that was decided by a
-    /// look at the nodes names the entry that was `seen` before that look: see `proposing.rs`.
+    /// Has the catalogue's leader apply a command; gives the entry that it is, and the answer. One that must not come
+    /// late names the entry that was `seen` before it was decided: see `proposing.rs`.
     pub(super) async fn commit(&self, command: Command, seen: Option<u64>) -> Result<(u64, Answer), Refusal> {
         self.may_write(&command)?;
         let bytes = CatalogueMachine::encode(&command).map_err(|error| unavailable(&error.to_string()))?;
@@ -103,18 +101,20 @@ impl Inner {
     /// Proposes a command of the catalogue, where this node leads it.
     pub(super) async fn propose_here(&self, command: Bytes, seen: Option<u64>) -> Result<(u64, Vec<u8>), ProposeError> {
         let open = self.catalogue.get().ok_or(ProposeError::NotLeader)?;
-        let pending = if let Some(Command::AddNode(node)) = CatalogueMachine::read(&command) {
+        let read = CatalogueMachine::read(&command);
+        let subject = read.as_ref().map_or(Subject::Nodes, Subject::of);
+        let pending = if let Some(Command::AddNode(node)) = read {
             // Here, as it may have been held up anywhere on its way; and no later node gets into the log between the look and this.
             let _one_at_a_time = self.joining.lock().await;
             if self.is_another_at(&node).await {
                 let denied = Answer::Denied(Denied::Not { reason: "another broker answers at that place".into() });
                 return Ok((0, encode(&denied).to_vec()));
             }
-            open.propose(command).await?
+            open.propose(command, subject).await?
         } else if let Some(seen) = seen {
-            return open.propose_unless_overtaken(command, seen).await;
+            return open.propose_unless_overtaken(command, subject, seen).await;
         } else {
-            open.propose(command).await?
+            open.propose(command, subject).await?
         };
         let (index, answer) = pending.applied().await?;
         Ok((index, answer.to_vec()))

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_core::{Event, Memory};
+use ferrymq_core::{Event, Memory, Refusal};
 use ferrymq_journal::{Disk, DiskWait, Options};
 use ferrymq_replication::{Damage, DiskReader, OpenError, Timing};
 use tokio::{
@@ -330,13 +330,24 @@ impl Node {
         self.0.recover(dry_run).await
     }
 
-    /// Declares a topic.
+    /// An entry of the catalogue that no change lies behind which was answered before this call. A declaration that names it as
+    /// `seen` is refused as unavailable where the same topic or user was declared or removed behind it.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Unavailable`]: this node does not reach a majority.
+    pub async fn catalogue_entry(&self) -> Result<u64, Refusal> {
+        self.0.catch_up().await?;
+        Ok(self.0.seen_of_catalogue())
+    }
+
+    /// Declares a topic. For `seen`, see [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
     /// [`TopicRefusal`].
-    pub async fn declare_topic(&self, topic: Topic) -> Result<TopicView, TopicRefusal> {
-        self.0.declare_topic_as(topic).await
+    pub async fn declare_topic(&self, topic: Topic, seen: Option<u64>) -> Result<TopicView, TopicRefusal> {
+        self.0.declare_topic_as(topic, seen).await
     }
 
     /// All topics.
@@ -376,13 +387,13 @@ impl Node {
         self.0.remove_topic_of(virtual_host, name, owner_uid, delete, only_if_empty, queues).await
     }
 
-    /// Declares a user, and gives it as it is then.
+    /// Declares a user, and gives it as it is then. For `seen`, see [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
     /// [`UserRefusal`].
-    pub async fn declare_user(&self, user: User) -> Result<UserView, UserRefusal> {
-        self.0.declare_user_as(user).await
+    pub async fn declare_user(&self, user: User, seen: Option<u64>) -> Result<UserView, UserRefusal> {
+        self.0.declare_user_as(user, seen).await
     }
 
     /// All users.
@@ -419,13 +430,19 @@ impl Node {
     }
 
     /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. Gives
-    /// the stamp that the view of the cluster has for as long as that stays so.
+    /// the stamp that the view of the cluster has for as long as that stays so. For `seen`, see [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
     /// [`UserRefusal::Owned`] where a declared user has that name: the one before it stays then. [`UserRefusal::Unavailable`].
-    pub async fn put_user(&self, name: String, password: String, loopback_only: bool) -> Result<String, UserRefusal> {
-        self.0.put_user(name, password, loopback_only).await
+    pub async fn put_user(
+        &self,
+        name: String,
+        password: String,
+        loopback_only: bool,
+        seen: Option<u64>,
+    ) -> Result<String, UserRefusal> {
+        self.0.put_user(name, password, loopback_only, seen).await
     }
 
     /// Makes a backup of the whole cluster, and gives how far it is; the same one where it is asked for again. One that broke

@@ -146,7 +146,11 @@ impl From<Refusal> for TopicRefusal {
 }
 
 impl Inner {
-    pub(super) async fn declare_topic_as(&self, topic: Topic) -> Result<TopicView, TopicRefusal> {
+    pub(super) async fn declare_topic_as(
+        &self,
+        topic: Topic,
+        mut seen: Option<u64>,
+    ) -> Result<TopicView, TopicRefusal> {
         check_names(&topic)?;
         // What was declared before decides what goes now.
         self.catch_up().await?;
@@ -172,19 +176,24 @@ impl Inner {
             if let Some(why) = self.catalogue(|catalogue| catalogue.lacks_nodes_for(&spec, log))? {
                 return Err(TopicRefusal::Unavailable(why));
             }
-            self.delete_left_out(&spec, log).await?.map_err(|why| topic_refusal(why, &topic))?;
-            self.declare_spec(spec.clone(), log).await?.map_err(|why| topic_refusal(why, &topic))?;
+            self.delete_left_out(&spec, log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+            self.declare_spec(spec.clone(), log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
         }
         self.topic_view(&spec).await
     }
 
-    async fn declare_spec(&self, spec: TopicSpec, log: Option<TopicLogSpec>) -> Result<Result<(), Denied>, Refusal> {
+    async fn declare_spec(
+        &self,
+        spec: TopicSpec,
+        log: Option<TopicLogSpec>,
+        seen: &mut Option<u64>,
+    ) -> Result<Result<(), Denied>, Refusal> {
         let (topic, empty) = (spec.clone(), Vec::new());
         let command = match log {
             Some(log) => Command::DeclareTopicWithLog { topic, empty, log },
             None => Command::DeclareTopic { topic, empty },
         };
-        if let Answer::Denied(why) = self.change(command).await? {
+        if let Answer::Denied(why) = self.change_as_seen(command, seen).await? {
             return Ok(Err(why));
         }
         self.create_queues_of(&spec).await.map(Ok)
@@ -199,6 +208,7 @@ impl Inner {
         &self,
         spec: &TopicSpec,
         log: Option<TopicLogSpec>,
+        seen: &mut Option<u64>,
     ) -> Result<Result<(), Denied>, Refusal> {
         let left_out = self.catalogue(|catalogue| {
             let names = catalogue.left_out(spec).into_iter();
@@ -210,7 +220,7 @@ impl Inner {
         let mut both = spec.clone();
         both.queues.extend(left_out.iter().map(|queue| TopicQueueSpec { name: queue.name.clone(), keys: Vec::new() }));
         both.queues.truncate(MOST_OF_A_TOPIC);
-        if let Err(why) = self.declare_spec(both, log).await? {
+        if let Err(why) = self.declare_spec(both, log, seen).await? {
             return Ok(Err(why));
         }
         for queue in left_out {
@@ -300,8 +310,7 @@ impl Inner {
             let spec = &catalogue.records.topics.get(&key)?.spec;
             (spec.owner_uid == owner_uid).then(|| spec.clone())
         })?;
-        let Some(spec) = found else { return Ok(()) };
-        if delete {
+        if let Some(spec) = found.filter(|_| delete) {
             let declared = spec.queues.iter().map(|queue| queue.name.clone());
             let left_out: BTreeSet<String> =
                 declared.filter(|queue| queues.is_some_and(|wanted| !wanted.contains(queue))).collect();
@@ -317,6 +326,7 @@ impl Inner {
                 self.change(Command::DeleteExchange { virtual_host, name, if_unused: false }).await?;
             }
         }
+        // Also where it is not there: its declaration may be held up somewhere, and is refused behind this.
         let (virtual_host, name, owner_uid) = (host.to_owned(), name.to_owned(), owner_uid.to_owned());
         match self.change(Command::RemoveTopic { virtual_host, name, owner_uid, delete: false }).await? {
             Answer::Denied(why) => Err(TopicRefusal::Unavailable(refusal_of(why, host).to_string())),
@@ -328,6 +338,7 @@ impl Inner {
     async fn make_whole(&self, spec: &TopicSpec) -> Result<(), Refusal> {
         // Another removal may have come to its end meanwhile.
         self.catch_up().await?;
+        let mut seen = Some(self.seen_of_catalogue());
         let key = (spec.virtual_host.clone(), spec.name.clone());
         let (lacks_some, log) = self.catalogue(|catalogue| {
             let stays = catalogue.records.topics.get(&key).is_some_and(|record| record.spec == *spec);
@@ -340,7 +351,7 @@ impl Inner {
         // An exchange that is gone, as one that went with the binding of a deleted queue, would have all of it denied.
         let mut possible = spec.clone();
         self.catalogue(|catalogue| possible.bindings.retain(|binding| catalogue.has_source(spec, binding)))?;
-        if let Err(why) = self.declare_spec(possible, log).await? {
+        if let Err(why) = self.declare_spec(possible, log, &mut seen).await? {
             tracing::warn!(topic = spec.name, ?why, "the queues of a topic that stays are not there again");
         }
         Ok(())

@@ -78,6 +78,7 @@ impl Inner {
             applied,
             reconfiguring: tokio::sync::Mutex::default(),
             proposing: tokio::sync::Mutex::default(),
+            declaring: Default::default(),
             currency: Currency::default(),
             since: Instant::now(),
         };

@@ -48,16 +48,20 @@ impl Inner {
         name: String,
         password: String,
         loopback_only: bool,
+        mut seen: Option<u64>,
     ) -> Result<String, UserRefusal> {
         let hashed = self.passwords.hash(password).await;
         let password_hash = hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?;
         let user = UserRecord { password_hash, loopback_only };
         let stamp = user.stamp();
-        if let Answer::Denied(why) = self.change(Command::PutUser { name: name.clone(), user }).await? {
+        let command = Command::PutUser { name: name.clone(), user };
+        if let Answer::Denied(why) = self.change_as_seen(command, &mut seen).await? {
             return Err(why.into());
         }
-        if self.catalogue(|catalogue| catalogue.has_more_users_than(&name))? {
-            self.change(Command::KeepOnlyUser { name }).await?;
+        if self.catalogue(|catalogue| catalogue.has_more_users_than(&name))?
+            && let Answer::Denied(why) = self.change_as_seen(Command::KeepOnlyUser { name }, &mut seen).await?
+        {
+            return Err(why.into());
         }
         Ok(stamp)
     }

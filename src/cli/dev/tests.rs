@@ -12,10 +12,10 @@ use std::{
 };
 
 use ferrymq_admin_api::{
-    AdminError, AdminPort, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Configuration, Draining, Formation,
-    NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
-    TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserDeclared, UserList,
-    UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
+    AdminError, AdminPort, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Configuration,
+    Draining, Formation, NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety,
+    ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
+    UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 use ferrymq_management::{Token, serve};
 use tempfile::TempDir;
@@ -201,7 +201,11 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn declare_topic(&self, topic: TopicDeclaration) -> Result<TopicView, AdminError> {
+    async fn catalogue(&self) -> Result<CatalogueView, AdminError> {
+        Err(AdminError::new(Reason::NotFound, "as a broker of an earlier build says"))
+    }
+
+    async fn declare_topic(&self, topic: TopicDeclaration, _: Option<u64>) -> Result<TopicView, AdminError> {
         let mut known = self.cluster.known();
         if let Some(refused) = &known.refuse_topics {
             return Err(refused.clone());
@@ -227,7 +231,7 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn declare_user(&self, user: UserDeclaration) -> Result<UserView, AdminError> {
+    async fn declare_user(&self, user: UserDeclaration, _: Option<u64>) -> Result<UserView, AdminError> {
         let mut known = self.cluster.known();
         known.users.retain(|other| other.name != user.name);
         known.users.push(user.clone());
@@ -243,7 +247,7 @@ impl AdminPort for FakeNode {
         Ok(())
     }
 
-    async fn put_user(&self, _: NewUser) -> Result<UserTaken, AdminError> {
+    async fn put_user(&self, _: NewUser, _: Option<u64>) -> Result<UserTaken, AdminError> {
         Ok(UserTaken { stamp: String::new() })
     }
 }

@@ -38,7 +38,11 @@ async fn with_broker(
     story: impl Future<Output = ()>,
 ) {
     let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-        let of_itself = || (call.route == routes::NODE).then(|| json!(node(0, Phase::Starting, Some("c"))));
+        let of_itself = || match call.route {
+            routes::NODE => Some(json!(node(0, Phase::Starting, Some("c")))),
+            routes::CATALOGUE => Some(json!({"entry": 1})),
+            _ => None,
+        };
         let said = answer(&call).or_else(of_itself);
         Box::pin(std::future::ready(said.map(|said| (status_of(&said), Bytes::from(said.to_string())))))
     });

@@ -4,9 +4,9 @@ use std::{cell::RefCell, sync::Arc};
 
 use bytes::Bytes;
 use ferrymq_admin_api::{
-    AdminError, Client, ClusterStatus, Draining, Formation, InMemory, InMemoryAnswer, InMemoryCall, NodeRemoval,
-    NodeStatus, NodeView, Phase, Reason, Safety, ShardView, UserDeclaration, UserDeclared, UserList, UserRemoval,
-    UserView, UsersAfter, ZoneOfNode, routes,
+    AdminError, CatalogueView, Client, ClusterStatus, Draining, Formation, InMemory, InMemoryAnswer, InMemoryCall,
+    NodeRemoval, NodeStatus, NodeView, Phase, Reason, Safety, ShardView, UserDeclaration, UserDeclared, UserList,
+    UserRemoval, UserView, UsersAfter, ZoneOfNode, routes,
 };
 use http::{Method, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
@@ -96,6 +96,7 @@ impl World {
             routes::ZONE => said(self.set_zone(&asked, read(call))),
             routes::NODES => said(self.remove_node(&asked, &read(call))),
             routes::USERS_AFTER => said(self.cluster_of(&asked).map(|cluster| part_of(&cluster.users, &read(call)))),
+            routes::CATALOGUE => said(Ok(CatalogueView { entry: 1 })),
             routes::USERS => said(Ok(())),
             routes::USER if call.method == Method::PUT => said(self.declare_user(&asked, read(call))),
             routes::USER => said(self.remove_user(&asked, &read(call))),

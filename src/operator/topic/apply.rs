@@ -220,6 +220,12 @@ mod tests {
             let calls = Arc::new(Mutex::new(Vec::new()));
             let heard = Arc::clone(&calls);
             let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                if call.method == http::Method::GET {
+                    return Box::pin(std::future::ready(Some((
+                        http::StatusCode::OK,
+                        bytes::Bytes::from_static(br#"{"entry":1}"#),
+                    ))));
+                }
                 let declares = call.method == http::Method::PUT;
                 let declared = declares.then(|| serde_json::from_slice::<TopicDeclaration>(&call.body).unwrap());
                 heard.lock().unwrap().push(declared);

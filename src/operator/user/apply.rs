@@ -190,6 +190,9 @@ mod tests {
         let kept = Arc::new(Mutex::new((0_usize, "gone".to_owned(), "old".to_owned())));
         let of_broker = Arc::clone(&kept);
         let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+            if call.method == Method::GET {
+                return Box::pin(std::future::ready(Some((StatusCode::OK, Bytes::from_static(br#"{"entry":1}"#)))));
+            }
             let mut kept = of_broker.lock().unwrap();
             let (done, owner, password) = &mut *kept;
             *done += 1;

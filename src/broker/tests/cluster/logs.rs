@@ -189,7 +189,7 @@ async fn a_key_of_a_topic_is_in_one_partition_and_in_order() {
             queues: Vec::new(),
             log: Some(TopicLog { partitions: 3.try_into().unwrap(), retention: LogDeclaration::default() }),
         };
-        let view = cluster.node(0).declare_topic(topic.clone()).await.unwrap();
+        let view = cluster.node(0).declare_topic(topic.clone(), None).await.unwrap();
         assert_eq!(view.topic, topic);
         assert_eq!(view.partitions.len(), 3);
         let mut client = cluster.client(0).await;
@@ -258,7 +258,7 @@ async fn a_message_is_in_one_partition_though_a_queue_of_its_topic_goes_meanwhil
             queues: vec![QueueInTopic { name: "paid".into(), routing_keys: vec![String::new()] }],
             log: Some(TopicLog { partitions: 3.try_into().unwrap(), retention: LogDeclaration::default() }),
         };
-        cluster.node(0).declare_topic(topic).await.unwrap();
+        cluster.node(0).declare_topic(topic, None).await.unwrap();
         let (mut client, other) = (cluster.client(0).await, cluster.client(0).await);
         let paid = QueueName::new("paid").unwrap();
         let deleted = tokio::spawn(async move { other.session.delete_queue(&paid, false, false).await });
@@ -409,7 +409,7 @@ async fn a_broker_that_starts_alone_removes_nothing_by_a_retention_that_was_rais
             queues: Vec::new(),
             log: Some(TopicLog { partitions: 1.try_into().unwrap(), retention: kept(bytes) }),
         };
-        cluster.node(0).declare_topic(topic(1)).await.unwrap();
+        cluster.node(0).declare_topic(topic(1), None).await.unwrap();
         let mut client = cluster.client(0).await;
         client.declare("q").await;
         // What it knows when it starts alone: its snapshot of the catalogue, made once its journal has gone on.
@@ -418,7 +418,7 @@ async fn a_broker_that_starts_alone_removes_nothing_by_a_retention_that_was_rais
             client.publish("q", &"x".repeat(200_000)).await;
             client.all_confirmed().await;
         }
-        cluster.node(0).declare_topic(topic(1 << 30)).await.unwrap();
+        cluster.node(0).declare_topic(topic(1 << 30), None).await.unwrap();
         for number in 0..3 {
             client.fill("orders-0", number..number + 1).await;
         }

@@ -27,11 +27,11 @@ async fn a_topic_is_not_made_with_fewer_mirrors_than_it_asks_for() {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
         let three = Topic { mirrors: Some(3), ..topic("life", &["paid"]) };
-        let refused = node.declare_topic(three.clone()).await;
+        let refused = node.declare_topic(three.clone(), None).await;
         assert!(matches!(&refused, Err(TopicRefusal::Unavailable(why)) if why.contains("3 mirrors")), "{refused:?}");
         // A queue that is there is adopted as it is.
         cluster.client(0).await.declare("paid").await;
-        assert_eq!(node.declare_topic(three).await.unwrap().fewer_mirrors, Some(1));
+        assert_eq!(node.declare_topic(three, None).await.unwrap().fewer_mirrors, Some(1));
     })
     .await;
 }
@@ -42,7 +42,7 @@ async fn a_list_of_topics_comes_in_parts() {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
         for name in ["c", "a", "d", "b"] {
-            node.declare_topic(topic(name, &[])).await.unwrap();
+            node.declare_topic(topic(name, &[]), None).await.unwrap();
         }
         let part = async |after: Option<&str>, limit: Option<usize>| {
             let after = after.map(|name| ("/".to_owned(), name.to_owned()));
@@ -66,16 +66,16 @@ async fn a_queue_that_its_topic_gives_up_does_not_take_along_what_was_confirmed(
         let mut publisher = cluster.client(0).await;
         for round in 0..20 {
             let name = format!("paid-{round}");
-            cluster.node(0).declare_topic(topic("life", &[&name])).await.unwrap();
+            cluster.node(0).declare_topic(topic("life", &[&name]), None).await.unwrap();
             // On its way while it is looked whether the queue is empty.
             publisher.publish(&name, "m").await;
-            cluster.node(0).declare_topic(topic("life", &[])).await.unwrap();
+            cluster.node(0).declare_topic(topic("life", &[]), None).await.unwrap();
             publisher.all_confirmed().await;
             let left = publisher.session.check_queue(&QueueName::new(name.clone()).unwrap()).await;
             assert!(left.as_ref().is_ok_and(|queue| queue.messages == 1), "{name}: {left:?}");
         }
-        cluster.node(0).declare_topic(topic("life", &["empty"])).await.unwrap();
-        cluster.node(0).declare_topic(topic("life", &[])).await.unwrap();
+        cluster.node(0).declare_topic(topic("life", &["empty"]), None).await.unwrap();
+        cluster.node(0).declare_topic(topic("life", &[]), None).await.unwrap();
         let gone = publisher.session.check_queue(&QueueName::new("empty").unwrap()).await;
         assert!(matches!(gone, Err(Refusal::NotFound { .. })), "{gone:?}");
     })
@@ -88,7 +88,7 @@ async fn a_topic_that_may_go_only_if_it_is_empty_stays_as_a_whole() {
         let cluster = Cluster::of(3).await;
         let mut client = cluster.client(1).await;
         let node = cluster.node(0);
-        node.declare_topic(topic("life", &["empty", "full"])).await.unwrap();
+        node.declare_topic(topic("life", &["empty", "full"]), None).await.unwrap();
         client.publish("full", "m").await;
         client.all_confirmed().await;
         let refused = node.remove_topic("/", "life", "o", true, true, None).await;
@@ -114,7 +114,7 @@ async fn topics_are_told_though_some_of_them_have_queues_that_nobody_leads() {
         let mut cluster = Cluster::of(3).await;
         for number in 0..12 {
             let one = Topic { mirrors: Some(1), ..topic(&format!("t{number}"), &[&format!("q{number}")]) };
-            cluster.node(0).declare_topic(one).await.unwrap();
+            cluster.node(0).declare_topic(one, None).await.unwrap();
         }
         cluster.stop(1).await;
         let told = tokio::time::timeout(Duration::from_secs(8), cluster.node(0).topics()).await;
@@ -131,7 +131,7 @@ async fn a_topic_that_may_go_only_if_it_is_empty_does_not_begin_to_while_a_queue
         let mut cluster = Cluster::of(3).await;
         cluster.client(0).await.declare("first").await;
         let life = Topic { mirrors: Some(2), ..topic("life", &["first", "second"]) };
-        cluster.node(0).declare_topic(life).await.unwrap();
+        cluster.node(0).declare_topic(life, None).await.unwrap();
         cluster.all_healthy().await;
         // The first queue with two mirrors is in the first of their shards.
         let view = cluster.node(0).cluster().await.unwrap();
@@ -156,7 +156,7 @@ async fn a_topic_is_removed_also_by_a_node_that_starts_and_has_not_heard_of_it()
     in_time(async {
         let mut cluster = Cluster::of(3).await;
         cluster.stop(2).await;
-        cluster.node(0).declare_topic(topic("life", &["paid"])).await.unwrap();
+        cluster.node(0).declare_topic(topic("life", &["paid"]), None).await.unwrap();
         cluster.start(2).await;
         cluster.node(2).remove_topic("/", "life", "o", true, false, None).await.unwrap();
         while !cluster.node(0).topics().await.unwrap().topics.is_empty() {}
@@ -170,7 +170,7 @@ async fn a_broker_that_starts_lists_no_topics_before_it_has_a_majority() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
         cluster.stop(2).await;
-        cluster.node(0).declare_topic(topic("life", &[])).await.unwrap();
+        cluster.node(0).declare_topic(topic("life", &[]), None).await.unwrap();
         cluster.stop(0).await;
         cluster.stop(1).await;
         cluster.start(2).await;
@@ -190,12 +190,12 @@ async fn a_topic_keeps_its_queue_until_the_one_in_its_place_is_there() {
     in_time(async {
         let cluster = Cluster::of(1).await;
         let (node, client) = (cluster.node(0), cluster.client(0).await);
-        node.declare_topic(topic("life", &["old"])).await.unwrap();
+        node.declare_topic(topic("life", &["old"]), None).await.unwrap();
         let bindings = vec![Binding { source: "not there".into(), routing_key: String::new() }];
-        let refused = node.declare_topic(Topic { bindings, ..topic("life", &["new"]) }).await;
+        let refused = node.declare_topic(Topic { bindings, ..topic("life", &["new"]) }, None).await;
         assert!(matches!(refused, Err(TopicRefusal::NotFound(_))), "{refused:?}");
         assert_eq!(node.topics().await.unwrap().topics[0].drift, "", "what is published is confirmed, and nowhere");
-        let view = node.declare_topic(topic("life", &["new"])).await.unwrap();
+        let view = node.declare_topic(topic("life", &["new"]), None).await.unwrap();
         assert_eq!(view.drift, "");
         assert_eq!(node.topics().await.unwrap().topics[0].topic, topic("life", &["new"]));
         let gone = client.session.check_queue(&QueueName::new("old").unwrap()).await;
@@ -209,13 +209,13 @@ async fn a_queue_belongs_to_its_topic_also_while_it_is_missing() {
     in_time(async {
         let cluster = Cluster::of(1).await;
         let (node, client) = (cluster.node(0), cluster.client(0).await);
-        node.declare_topic(topic("first", &["paid"])).await.unwrap();
+        node.declare_topic(topic("first", &["paid"]), None).await.unwrap();
         client.session.delete_queue(&QueueName::new("paid").unwrap(), false, false).await.unwrap();
-        let refused = node.declare_topic(topic("second", &["paid"])).await;
+        let refused = node.declare_topic(topic("second", &["paid"]), None).await;
         assert!(matches!(refused, Err(TopicRefusal::Owned { .. })), "it would go with the first one: {refused:?}");
-        assert_eq!(node.declare_topic(topic("first", &["paid"])).await.unwrap().drift, "");
-        node.declare_topic(topic("first", &[])).await.unwrap();
-        assert_eq!(node.declare_topic(topic("second", &["paid"])).await.unwrap().drift, "");
+        assert_eq!(node.declare_topic(topic("first", &["paid"]), None).await.unwrap().drift, "");
+        node.declare_topic(topic("first", &[]), None).await.unwrap();
+        assert_eq!(node.declare_topic(topic("second", &["paid"]), None).await.unwrap().drift, "");
     })
     .await;
 }
@@ -235,28 +235,30 @@ async fn a_topic_adopts_no_stream_that_has_another_retention() {
         let says_both = |why: &str| why.contains("keeps 9000000 bytes") && why.contains("keep 2000000 bytes");
         // As a new topic, and as one that gets more partitions.
         for _ in 0..2 {
-            let refused = node.declare_topic(life("o", 2, 2_000_000)).await;
+            let refused = node.declare_topic(life("o", 2, 2_000_000), None).await;
             assert!(matches!(&refused, Err(TopicRefusal::Incompatible(why)) if says_both(why)), "{refused:?}");
             client.session.declare_queue(stream()).await.expect("it is what it was");
-            node.declare_topic(life("o", 1, 2_000_000)).await.unwrap();
+            node.declare_topic(life("o", 1, 2_000_000), None).await.unwrap();
         }
-        node.declare_topic(life("o", 2, 9_000_000)).await.expect("it is what is declared");
-        node.declare_topic(life("o", 2, 8_000_000)).await.expect("they are its own");
+        node.declare_topic(life("o", 2, 9_000_000), None).await.expect("it is what is declared");
+        node.declare_topic(life("o", 2, 8_000_000), None).await.expect("they are its own");
         for (gone, next, bytes) in [("o", "again", 8_000_000), ("again", "edited", 7_000_000)] {
             node.remove_topic("/", "life", gone, false, false, None).await.unwrap();
-            node.declare_topic(life(next, 2, bytes)).await.expect("they were retained for it");
+            node.declare_topic(life(next, 2, bytes), None).await.expect("they were retained for it");
         }
         // A client has made its own in the place of one that was retained.
         node.remove_topic("/", "life", "edited", false, false, None).await.unwrap();
         client.session.delete_queue(&stream().name, false, false).await.unwrap();
         client.session.declare_queue(stream()).await.unwrap();
         for bytes in [2_000_000, 7_000_000] {
-            let refused = node.declare_topic(life("last", 2, bytes)).await;
+            let refused = node.declare_topic(life("last", 2, bytes), None).await;
             let names_it = |why: &str| why.contains("'life-1' is there already and keeps 9000000 bytes");
             assert!(matches!(&refused, Err(TopicRefusal::Incompatible(why)) if names_it(why)), "{refused:?}");
             client.session.declare_queue(stream()).await.expect("it is what it was");
         }
-        node.declare_topic(life("last", 2, 9_000_000)).await.expect("one is as declared, and the other was retained");
+        node.declare_topic(life("last", 2, 9_000_000), None)
+            .await
+            .expect("one is as declared, and the other was retained");
     })
     .await;
 }
@@ -268,7 +270,7 @@ async fn a_topic_goes_without_what_clients_made_by_the_names_of_its_missing_queu
         let (node, mut client) = (cluster.node(0), cluster.client(0).await);
         let retention = LogDeclaration::default();
         let log = Some(TopicLog { partitions: std::num::NonZeroU32::new(2).unwrap(), retention });
-        node.declare_topic(Topic { log, ..topic("life", &["history", "replies", "paid"]) }).await.unwrap();
+        node.declare_topic(Topic { log, ..topic("life", &["history", "replies", "paid"]) }, None).await.unwrap();
         for instead in [
             QueueDeclaration { log: Some(retention), ..queue("history") },
             QueueDeclaration { exclusive: true, ..queue("replies") },
@@ -296,7 +298,7 @@ async fn a_topic_that_stays_has_the_queues_again_that_an_interrupted_removal_too
     in_time(async {
         let cluster = Cluster::of(1).await;
         let (node, mut client) = (cluster.node(0), cluster.client(0).await);
-        node.declare_topic(topic("life", &["first", "second"])).await.unwrap();
+        node.declare_topic(topic("life", &["first", "second"]), None).await.unwrap();
         // As far as it got.
         client.session.delete_queue(&QueueName::new("first").unwrap(), false, true).await.unwrap();
         client.publish("second", "m").await;
@@ -314,11 +316,11 @@ async fn a_topic_that_stays_has_its_queues_again_though_an_exchange_that_fed_the
         let cluster = Cluster::of(1).await;
         let (node, mut client) = (cluster.node(0), cluster.client(0).await);
         for source in ["gone", "there"] {
-            node.declare_topic(topic(source, &[])).await.unwrap();
+            node.declare_topic(topic(source, &[]), None).await.unwrap();
         }
         let from = |source: &str| Binding { source: source.into(), routing_key: String::new() };
         let bindings = vec![from("gone"), from("there")];
-        node.declare_topic(Topic { bindings, ..topic("life", &["first", "second"]) }).await.unwrap();
+        node.declare_topic(Topic { bindings, ..topic("life", &["first", "second"]) }, None).await.unwrap();
         node.remove_topic("/", "gone", "o", true, false, None).await.unwrap();
         // As far as a removal got.
         client.session.delete_queue(&QueueName::new("first").unwrap(), false, true).await.unwrap();
@@ -338,7 +340,7 @@ async fn a_topic_goes_without_another_exchange_that_a_client_made_by_its_name() 
     in_time(async {
         let cluster = Cluster::of(1).await;
         let (node, client) = (cluster.node(0), cluster.client(0).await);
-        node.declare_topic(topic("life", &["paid"])).await.unwrap();
+        node.declare_topic(topic("life", &["paid"]), None).await.unwrap();
         let (name, kind) = (ExchangeName::new("life").unwrap(), ExchangeKind::Topic);
         client.session.delete_exchange(&name, false).await.unwrap();
         let instead =
@@ -356,7 +358,7 @@ async fn a_removal_that_was_held_up_takes_nothing_of_the_next_topic_of_that_name
     in_time(async {
         let cluster = Cluster::of(1).await;
         let (node, mut client) = (cluster.node(0), cluster.client(0).await);
-        node.declare_topic(topic("life", &["first", "a", "b", "c", "d", "e", "f", "last"])).await.unwrap();
+        node.declare_topic(topic("life", &["first", "a", "b", "c", "d", "e", "f", "last"]), None).await.unwrap();
         let (first, last) = (QueueName::new("first").unwrap(), QueueName::new("last").unwrap());
         // It goes on only while it is polled.
         let mut held_up = Box::pin(node.remove_topic("/", "life", "o", true, false, None));
@@ -365,7 +367,7 @@ async fn a_removal_that_was_held_up_takes_nothing_of_the_next_topic_of_that_name
             tokio::task::yield_now().await;
         }
         node.remove_topic("/", "life", "o", false, false, None).await.unwrap();
-        node.declare_topic(Topic { owner_uid: "next".into(), ..topic("life", &["last"]) }).await.unwrap();
+        node.declare_topic(Topic { owner_uid: "next".into(), ..topic("life", &["last"]) }, None).await.unwrap();
         client.publish("last", "m").await;
         client.all_confirmed().await;
         held_up.await.unwrap();
@@ -381,11 +383,13 @@ async fn a_topic_goes_without_the_messages_of_a_queue_that_its_owner_has_taken_o
         for only_if_empty in [false, true] {
             let cluster = Cluster::of(1).await;
             let (node, mut client) = (cluster.node(0), cluster.client(0).await);
-            node.declare_topic(topic("source", &[])).await.unwrap();
+            node.declare_topic(topic("source", &[]), None).await.unwrap();
             let bindings = vec![Binding { source: "source".into(), routing_key: String::new() }];
             let partitions = std::num::NonZeroU32::MIN;
             let log = Some(TopicLog { partitions, retention: LogDeclaration::default() });
-            node.declare_topic(Topic { bindings, log, ..topic("life", &["full", "empty", "paid"]) }).await.unwrap();
+            node.declare_topic(Topic { bindings, log, ..topic("life", &["full", "empty", "paid"]) }, None)
+                .await
+                .unwrap();
             client.publish("full", "m").await;
             if !only_if_empty {
                 client.publish("paid", "m").await;
@@ -412,7 +416,7 @@ async fn an_exchange_that_feeds_partitions_is_not_unused() {
         let cluster = Cluster::of(1).await;
         let retention = LogDeclaration { age: None, bytes: None };
         let log = Some(TopicLog { partitions: 1.try_into().unwrap(), retention });
-        cluster.node(0).declare_topic(Topic { log, ..topic("life", &[]) }).await.unwrap();
+        cluster.node(0).declare_topic(Topic { log, ..topic("life", &[]) }, None).await.unwrap();
         let deleted = cluster.client(0).await.session.delete_exchange(&ExchangeName::new("life").unwrap(), true).await;
         assert!(matches!(deleted, Err(Refusal::InUse { .. })), "{deleted:?}");
     })
@@ -430,7 +434,7 @@ async fn after_a_start_a_partition_waits_for_its_retention_unless_publishers_wai
         let mut client = cluster.client(0).await;
         let retention = LogDeclaration { age: Some(Duration::from_millis(HOUR)), bytes: None };
         let log = Some(TopicLog { partitions: 1.try_into().unwrap(), retention });
-        cluster.node(0).declare_topic(Topic { log, ..topic("life", &[]) }).await.unwrap();
+        cluster.node(0).declare_topic(Topic { log, ..topic("life", &[]) }, None).await.unwrap();
         client.session.declare_queue(QueueDeclaration { log: Some(retention), ..queue("stream") }).await.unwrap();
         for name in ["life-0", "stream"] {
             client.publish(name, "m").await;
@@ -449,6 +453,45 @@ async fn after_a_start_a_partition_waits_for_its_retention_unless_publishers_wai
 
         cluster.memory.store(65 << 20, Ordering::Relaxed);
         client.until_trimmed("life-0", 0).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declaration_that_comes_late_takes_no_queue_of_a_later_one() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let seen = Some(node.catalogue_entry().await.unwrap());
+        node.declare_topic(topic("life", &["new"]), seen).await.unwrap();
+        let late = node.declare_topic(topic("life", &["old"]), seen).await;
+        assert!(matches!(late, Err(TopicRefusal::Unavailable(_))), "{late:?}");
+        let life = node.topics().await.unwrap().topics.remove(0);
+        assert_eq!((life.topic, life.drift), (topic("life", &["new"]), String::new()));
+        node.declare_topic(topic("another", &[]), seen).await.unwrap();
+
+        // One that is in time is not overtaken by its own steps, nor by a start.
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+        let node = cluster.node(0);
+        let seen = Some(node.catalogue_entry().await.unwrap());
+        node.declare_topic(topic("life", &["next"]), seen).await.unwrap();
+        assert!(cluster.client(0).await.messages("new").await.is_err());
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_declaration_that_comes_after_the_removal_makes_no_topic() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let seen = Some(node.catalogue_entry().await.unwrap());
+        node.remove_topic("/", "life", "o", true, false, None).await.unwrap();
+        let late = node.declare_topic(topic("life", &["paid"]), seen).await;
+        assert!(matches!(late, Err(TopicRefusal::Unavailable(_))), "{late:?}");
+        assert!(node.topics().await.unwrap().topics.is_empty());
     })
     .await;
 }

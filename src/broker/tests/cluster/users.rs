@@ -78,7 +78,7 @@ async fn a_user_does_what_it_may_and_nothing_else() {
         }
         owner.all_confirmed().await;
         let node = cluster.node(0);
-        node.declare_user(reader("a", "one")).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         let mut client = opened(node, "one").await;
         let Client { session, .. } = &client;
         let on = |permission: &str, what: &str, name: &str| {
@@ -130,7 +130,7 @@ async fn who_may_not_write_is_refused_before_its_message_is_routed() {
         let routing_key = RoutingKey::new(format!("#.{}b.#", "a.".repeat(60))).unwrap();
         let binding = BindingDeclaration { source: exchange("amq.topic"), queue: named("q"), routing_key };
         owner.session.bind(binding).await.unwrap();
-        cluster.node(0).declare_user(reader("a", "one")).await.unwrap();
+        cluster.node(0).declare_user(reader("a", "one"), None).await.unwrap();
         let client = opened(cluster.node(0), "one").await;
         // It leads to so many places in that pattern that it would be matched on another thread, and waited for.
         let key = ["a"; 120].join(".");
@@ -152,7 +152,7 @@ async fn what_a_user_may_do_changes_at_once_for_those_that_are_there() {
         let owner = cluster.client(0).await;
         owner.declare("orders.eu").await;
         let mut user = reader("a", "one");
-        cluster.node(0).declare_user(user.clone()).await.unwrap();
+        cluster.node(0).declare_user(user.clone(), None).await.unwrap();
         for node in cluster.nodes.iter().flatten() {
             assert_eq!(node.users().await.unwrap().len(), 2, "every node knows the user");
         }
@@ -160,7 +160,7 @@ async fn what_a_user_may_do_changes_at_once_for_those_that_are_there() {
         let publish = || client.session.publish(message("orders.eu", "m"), None, None);
         assert!(publish().await.is_err());
         user.permissions = vec![permission("", "^amq\\.default$", "")];
-        cluster.node(0).declare_user(user.clone()).await.unwrap();
+        cluster.node(0).declare_user(user.clone(), None).await.unwrap();
         loop {
             if publish().await.is_ok() {
                 break;
@@ -168,7 +168,7 @@ async fn what_a_user_may_do_changes_at_once_for_those_that_are_there() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         user.permissions = Vec::new();
-        cluster.node(1).declare_user(user).await.unwrap();
+        cluster.node(1).declare_user(user, None).await.unwrap();
         loop {
             if publish().await.is_err() {
                 break;
@@ -189,9 +189,9 @@ async fn clients_stay_when_the_password_changes_and_go_when_the_user_does() {
         let cluster = Cluster::of(1).await;
         cluster.client(0).await.declare("orders.eu").await;
         let node = cluster.node(0);
-        node.declare_user(reader("a", "one")).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         let mut client = opened(node, "one").await;
-        node.declare_user(reader("a", "two")).await.unwrap();
+        node.declare_user(reader("a", "two"), None).await.unwrap();
         assert!(matches!(log_in(node, "one").await, Err(LoginRefused::Credentials { .. })));
         assert!(log_in(node, "two").await.is_ok());
         assert!(client.session.get(&named("orders.eu")).await.unwrap().is_none());
@@ -217,10 +217,10 @@ async fn who_logged_in_as_a_user_that_was_deleted_comes_in_as_no_other_of_its_na
     in_time(async {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
-        node.declare_user(reader("a", "one")).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         let identity = log_in(node, "one").await.unwrap();
         node.remove_user("reader", "a", true).await.unwrap();
-        node.declare_user(reader("b", "two")).await.unwrap();
+        node.declare_user(reader("b", "two"), None).await.unwrap();
         let came_in = node.open(&identity, VirtualHostName::root(), events().0).await.map(drop);
         refused(came_in, "access to vhost '/' refused for user 'reader'");
         opened(node, "two").await;
@@ -233,10 +233,10 @@ async fn a_cluster_shows_the_stamp_of_the_user_that_it_was_told_last() {
     in_time(async {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
-        let first = node.put_user("ferry".into(), "new".into(), false).await.unwrap();
-        node.declare_user(reader("a", "one")).await.unwrap();
+        let first = node.put_user("ferry".into(), "new".into(), false, None).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         assert_eq!(node.cluster().await.unwrap().user_stamp, first);
-        let second = node.put_user("ferry".into(), "new".into(), false).await.unwrap();
+        let second = node.put_user("ferry".into(), "new".into(), false, None).await.unwrap();
         assert_ne!(first, second, "a password could be guessed by it");
         assert_eq!(node.cluster().await.unwrap().user_stamp, second);
     })
@@ -248,11 +248,11 @@ async fn who_may_do_everything_is_replaced_and_has_no_rights_left() {
     in_time(async {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
-        node.declare_user(reader("a", "one")).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         let mut guest = cluster.client(0).await;
-        let taken = node.put_user("reader".into(), "new".into(), false).await;
+        let taken = node.put_user("reader".into(), "new".into(), false, None).await;
         assert_eq!(taken, Err(UserRefusal::Owned { owner: "shop/a".into() }));
-        node.put_user("ferry".into(), "new".into(), false).await.unwrap();
+        node.put_user("ferry".into(), "new".into(), false, None).await.unwrap();
         let names: Vec<String> = node.users().await.unwrap().into_iter().map(|user| user.name).collect();
         assert_eq!(names, ["ferry", "reader"]);
         let here = [127, 0, 0, 1].into();
@@ -271,7 +271,7 @@ async fn users_are_listed_in_parts() {
     in_time(async {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
-        node.declare_user(reader("a", "one")).await.unwrap();
+        node.declare_user(reader("a", "one"), None).await.unwrap();
         let part = async |after: Option<&str>, limit: usize| {
             let (views, more) = node.users_after(after, std::num::NonZeroUsize::new(limit)).await.unwrap();
             (views.into_iter().map(|view| view.name).collect::<Vec<_>>().join(" "), more)
@@ -289,7 +289,7 @@ async fn users_are_listed_in_parts() {
 async fn declared_users_outlive_a_restart_and_have_one_owner() {
     in_time(async {
         let mut cluster = Cluster::of(1).await;
-        let declared = cluster.node(0).declare_user(reader("a", "one")).await.unwrap();
+        let declared = cluster.node(0).declare_user(reader("a", "one"), None).await.unwrap();
         cluster.stop(0).await;
         cluster.start(0).await;
         cluster.all_serve().await;
@@ -297,19 +297,19 @@ async fn declared_users_outlive_a_restart_and_have_one_owner() {
         let users = node.users().await.unwrap();
         assert_eq!(users.iter().find(|user| user.name == "reader"), Some(&declared));
         assert!(users.iter().any(|user| user.name == "guest" && user.declared.is_none()));
-        let other = node.declare_user(reader("b", "one")).await;
+        let other = node.declare_user(reader("b", "one"), None).await;
         assert_eq!(other, Err(UserRefusal::Owned { owner: "shop/a".into() }));
         let guest = User { name: "guest".into(), ..reader("a", "one") };
-        assert_eq!(node.declare_user(guest).await, Err(UserRefusal::OfCluster { name: "guest".into() }));
+        assert_eq!(node.declare_user(guest, None).await, Err(UserRefusal::OfCluster { name: "guest".into() }));
         let mut wrong = reader("a", "one");
         wrong.permissions[0].write = "orders(".into();
-        let said = node.declare_user(wrong).await.unwrap_err().to_string();
+        let said = node.declare_user(wrong, None).await.unwrap_err().to_string();
         assert!(
             said.contains("'orders(', write on '/', is no regular expression: ") && said.contains("unclosed group")
         );
         let mut elsewhere = reader("a", "one");
         elsewhere.permissions[0].virtual_host = "shop".into();
-        let said = node.declare_user(elsewhere).await;
+        let said = node.declare_user(elsewhere, None).await;
         assert_eq!(said, Err(UserRefusal::NoVirtualHost { name: "shop".into() }));
         let client = opened(node, "one").await;
         assert!(client.session.publish(message("orders.eu", "m"), None, None).await.is_err());
@@ -321,7 +321,7 @@ async fn declared_users_outlive_a_restart_and_have_one_owner() {
 async fn a_password_that_was_changed_opens_no_broker_that_starts_and_has_not_heard_of_it() {
     in_time(async {
         let mut cluster = Cluster::with_segments(3, 1 << 20).await;
-        cluster.node(0).declare_user(reader("a", "old")).await.unwrap();
+        cluster.node(0).declare_user(reader("a", "old"), None).await.unwrap();
         let mut publisher = cluster.client(0).await;
         publisher.declare("q").await;
         // What the last node knows when it starts: its snapshot of the catalogue, made once its journal has gone on.
@@ -334,7 +334,7 @@ async fn a_password_that_was_changed_opens_no_broker_that_starts_and_has_not_hea
         }
         drop(publisher);
         cluster.stop(2).await;
-        cluster.node(0).declare_user(reader("a", "new")).await.unwrap();
+        cluster.node(0).declare_user(reader("a", "new"), None).await.unwrap();
         cluster.stop(0).await;
         cluster.stop(1).await;
         cluster.start(2).await;
@@ -359,7 +359,7 @@ async fn a_password_that_was_changed_opens_no_broker_that_starts_and_has_not_hea
 async fn a_broker_that_starts_lists_no_users_before_it_has_a_majority() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
-        let declared = cluster.node(0).declare_user(reader("a", "one")).await.unwrap();
+        let declared = cluster.node(0).declare_user(reader("a", "one"), None).await.unwrap();
         for ordinal in 0..3 {
             cluster.stop(ordinal).await;
         }
@@ -381,7 +381,7 @@ async fn nobody_logs_in_as_a_restored_user_until_somebody_declares_it() {
         let directory = TempDir::new().unwrap();
         let archive = archive_in(directory.path());
         let cluster = archiving(1, &archive).await;
-        cluster.node(0).declare_user(reader("a", "one")).await.unwrap();
+        cluster.node(0).declare_user(reader("a", "one"), None).await.unwrap();
         all_archived(&cluster).await;
         drop(cluster);
         let cluster = restored(1, &archive, RestoreTarget::Latest).await;
@@ -389,7 +389,7 @@ async fn nobody_logs_in_as_a_restored_user_until_somebody_declares_it() {
         assert!(matches!(log_in(node, "one").await, Err(LoginRefused::Credentials { .. })));
         // The cluster's own user is there.
         cluster.client(0).await;
-        node.declare_user(reader("b", "one")).await.unwrap();
+        node.declare_user(reader("b", "one"), None).await.unwrap();
         assert!(log_in(node, "one").await.is_ok());
     })
     .await;
@@ -401,11 +401,49 @@ async fn who_could_do_everything_in_another_cluster_is_not_restored() {
         let directory = TempDir::new().unwrap();
         let archive = archive_in(directory.path());
         let cluster = archiving(1, &archive).await;
-        cluster.node(0).put_user("reader".into(), "one".into(), false).await.unwrap();
+        cluster.node(0).put_user("reader".into(), "one".into(), false, None).await.unwrap();
         all_archived(&cluster).await;
         drop(cluster);
         let cluster = restored(1, &archive, RestoreTarget::Latest).await;
         assert!(matches!(log_in(cluster.node(0), "one").await, Err(LoginRefused::Credentials { .. })));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declaration_that_comes_late_brings_back_no_password_and_no_user() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        let other = cluster.node(0);
+        // Two of them do not lead the catalogue.
+        for paused in [0, 1, 2].map(|ordinal| cluster.node(ordinal)) {
+            let seen = Some(paused.catalogue_entry().await.unwrap());
+            other.declare_user(reader("a", "new"), None).await.unwrap();
+            let late = paused.declare_user(reader("a", "old"), seen).await;
+            assert!(matches!(late, Err(UserRefusal::Unavailable(_))), "{late:?}");
+            assert!(log_in(paused, "new").await.is_ok());
+
+            let seen = Some(paused.catalogue_entry().await.unwrap());
+            other.remove_user("reader", "a", true).await.unwrap();
+            let late = paused.declare_user(reader("a", "new"), seen).await;
+            assert!(matches!(late, Err(UserRefusal::Unavailable(_))), "{late:?}");
+            assert_eq!(paused.users().await.unwrap().len(), 1);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_default_user_that_comes_late_replaces_no_later_one_and_holds_up_no_other_user() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let seen = Some(node.catalogue_entry().await.unwrap());
+        let stamp = node.put_user("ferry".into(), "new".into(), false, seen).await.unwrap();
+        let late = node.put_user("earlier".into(), "old".into(), false, seen).await;
+        assert!(matches!(late, Err(UserRefusal::Unavailable(_))), "{late:?}");
+        assert_eq!(node.cluster().await.unwrap().user_stamp, stamp);
+        node.declare_user(reader("a", "one"), seen).await.unwrap();
     })
     .await;
 }

@@ -1,0 +1,81 @@
+//! What the last entries of the catalogue have changed, so that a command can be told to have come late.
+
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash, Hasher},
+};
+
+use super::Command;
+
+/// Changes that are remembered. Behind an entry before all of those, anything may have changed.
+const REMEMBERED: usize = 1024;
+
+/// What must not have changed since a command was decided.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// Who is a node, and who is being emptied.
+    Nodes,
+    /// One topic or user, by a hash of its name.
+    Declared(u64),
+}
+
+impl Subject {
+    /// The topic or user that a command declares or removes. No such command changes the nodes; any other one may.
+    pub(crate) fn of(command: &Command) -> Self {
+        let mut hasher = DefaultHasher::new();
+        match command {
+            Command::DeclareTopic { topic, .. } | Command::DeclareTopicWithLog { topic, .. } => {
+                ("topic", &topic.virtual_host, &topic.name).hash(&mut hasher);
+            }
+            Command::RemoveTopic { virtual_host, name, .. } => ("topic", virtual_host, name).hash(&mut hasher),
+            Command::DeclareUser { user, .. } => ("user", &user.name).hash(&mut hasher),
+            Command::RemoveUser { name, .. } => ("user", name).hash(&mut hasher),
+            // There is one, whatever its name.
+            Command::PutUser { .. } | Command::KeepOnlyUser { .. } => "default user".hash(&mut hasher),
+            _ => return Self::Nodes,
+        }
+        Self::Declared(hasher.finish())
+    }
+}
+
+/// The last changes, as one copy has applied them. They are not saved, and no command goes by them.
+#[derive(Default)]
+pub(super) struct Changes {
+    /// All behind this entry are there. Not known of a snapshot until a command follows it.
+    known_since: Option<u64>,
+    /// With their entries, the oldest first.
+    last: VecDeque<(u64, Subject)>,
+}
+
+impl Changes {
+    /// A command was applied at this entry, and has changed this or nothing.
+    pub(super) fn note(&mut self, index: u64, changed: Option<Subject>) {
+        self.known_since.get_or_insert(index.saturating_sub(1));
+        self.last.extend(changed.map(|subject| (index, subject)));
+        if self.last.len() > REMEMBERED {
+            self.known_since = self.last.pop_front().map(|(forgotten, _)| forgotten);
+        }
+    }
+
+    /// Whether it is certain that something has not changed behind an entry.
+    pub(super) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
+        let mut behind = self.last.iter().rev().take_while(|(at, _)| *at > index);
+        self.known_since.is_some_and(|since| since <= index) && behind.all(|(_, changed)| *changed != subject)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn anything_may_have_changed_in_what_is_forgotten() {
+        let (mut changes, subject) = (Changes::default(), Subject::Declared(1));
+        changes.note(1, Some(subject));
+        for index in (2..).take(REMEMBERED) {
+            changes.note(index, Some(Subject::Declared(2)));
+        }
+        assert_eq!(changes.last.len(), REMEMBERED);
+        assert_eq!([0, 1].map(|seen| changes.is_same_since(subject, seen)), [false, true]);
+    }
+}
