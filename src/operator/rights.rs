@@ -74,7 +74,7 @@ fn items(list: &'static str) -> Vec<&'static str> {
 #[test]
 fn a_right_is_of_a_group_a_resource_and_a_verb() {
     let of_pods = "/api/v1/namespaces/shop/pods/orders-0";
-    assert!(allow(&Method::DELETE, of_pods, false) && !allow(&Method::PATCH, of_pods, false));
+    assert!(allow(&Method::DELETE, of_pods, false) && !allow(&Method::PUT, of_pods, false));
     assert!(allow(&Method::POST, &format!("{of_pods}/eviction"), false));
     assert!(allow(&Method::GET, "/api/v1/namespaces/shop", false) && !allow(&Method::GET, "/api/v1/namespaces", false));
     assert!(allow(&Method::GET, "/apis/ferrymq.io/v1alpha1/users", true));

@@ -71,8 +71,8 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     # delete: of brokers that are to come back elsewhere, or with another volume. create: one that restores a backup to see
-    # whether it can be.
-    verbs: [get, list, watch, create, delete]
+    # whether it can be. patch: their owners, while their StatefulSet is made anew.
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [""]
     # A broker is restarted so, one at a time, and where a machine is drained as well.
     resources: [pods/eviction]
