@@ -26,7 +26,7 @@ pub(super) struct Machine {
     pub(super) drained: bool,
 }
 
-const SET: &str = "statefulsets/orders";
+pub(super) const SET: &str = "statefulsets/orders";
 
 const BUDGET: &str = "poddisruptionbudgets/orders";
 
@@ -138,12 +138,14 @@ impl World {
         let replicas = u32::try_from(set["spec"]["replicas"].as_u64().unwrap()).unwrap();
         for (name, pod) in self.objects.of("pods") {
             let owners = pod["metadata"]["ownerReferences"].as_array().map_or(&[][..], Vec::as_slice);
-            if owners.is_empty() {
+            let controller = owners.iter().find(|it| it["controller"] == true).map(|it| &it["uid"]);
+            if controller.is_none() {
                 let key = format!("pods/{name}");
                 if self.admit(&key).is_ok() {
-                    self.objects.edit(&key, |pod| pod["metadata"]["ownerReferences"] = json!([owner]));
+                    let all: Vec<&Value> = owners.iter().chain([&owner]).collect();
+                    self.objects.edit(&key, |pod| pod["metadata"]["ownerReferences"] = json!(all));
                 }
-            } else if owners[0]["uid"] == owner["uid"] && ordinal_of(&name) >= replicas && !is_going(&pod) {
+            } else if controller == Some(&owner["uid"]) && ordinal_of(&name) >= replicas && !is_going(&pod) {
                 self.judge_scale_down(&name, replicas);
                 self.objects.delete(&format!("pods/{name}"), &json!({})).unwrap();
             }
