@@ -26,7 +26,7 @@ use crate::{
         reclaim,
         restart::Restart,
         scale::Step,
-        scaling,
+        scaling, second_owner,
         trouble::Trouble,
         unlabelled, volumes, zones,
     },
@@ -143,6 +143,9 @@ pub(crate) async fn look_after(
     if let Some((ordinal, machine)) = machines::forced(observed) {
         aside("a pod on a dead machine", cluster, context, done, force(resource, ordinal, machine, observed, context))
             .await;
+    }
+    if plan.scale.step != Step::Retemplate {
+        aside("the owners of pods", cluster, context, done, second_owner::take_off(cluster, observed, context)).await;
     }
     let own = own_serving(resource, observed);
     done.setback = unlabelled::label(cluster, &own, observed, context).await.or(done.setback.take());

@@ -27,6 +27,7 @@ pub(crate) mod remembered;
 pub(crate) mod restart;
 pub(crate) mod scale;
 mod scaling;
+mod second_owner;
 pub(crate) mod setback;
 mod shrink;
 pub(crate) mod snapshots;

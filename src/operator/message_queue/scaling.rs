@@ -20,6 +20,7 @@ use crate::{
         act::{client, serving},
         dereference::Observed,
         scale::Step,
+        second_owner,
     },
     names::{self, EMPTIED_ANNOTATION},
 };
@@ -49,7 +50,7 @@ pub(crate) async fn carry_out(
             clear(resource, observed, *ordinal, ("VolumeDeleted", EMPTY), context).await?;
             stop(resource, observed, *ordinal, context).await.map(|()| None)
         }
-        Step::Retemplate => retemplate(resource, observed, context).await.map(|()| None),
+        Step::Retemplate => retemplate(resource, cluster, observed, context).await.map(|()| None),
     }
 }
 
@@ -187,10 +188,19 @@ async fn stop(
 
 /// Deletes the StatefulSet and nothing that is its own; the next reconcile makes it again, with claims of another size,
 /// which nobody can change in one that is there.
-async fn retemplate(resource: &MessageQueue, observed: &Observed, context: &Context) -> Result<(), ReconcileError> {
+async fn retemplate(
+    resource: &MessageQueue,
+    cluster: &Cluster,
+    observed: &Observed,
+    context: &Context,
+) -> Result<(), ReconcileError> {
     let Some(set) = observed.stateful_set.as_ref().filter(|set| set.metadata.deletion_timestamp.is_none()) else {
         return Ok(());
     };
+    // Not at the look that writes the owner: the resource may have been deleted with `--cascade=orphan` since it was read.
+    if !second_owner::give(cluster, observed, context).await? {
+        return Ok(());
+    }
     let name = set.name_any();
     let preconditions = Preconditions { uid: set.uid(), resource_version: None };
     let parameters = DeleteParams {
