@@ -27,6 +27,18 @@ pub(super) struct Denial {
     until: u64,
 }
 
+impl Denial {
+    /// Nothing of this kind is made.
+    pub(super) fn by_quota(kind: &'static str) -> Self {
+        Self { kinds: vec![kind], is_quota: true, until: u64::MAX }
+    }
+
+    /// Nothing of this kind is made or changed.
+    pub(super) fn by_webhook(kind: &'static str) -> Self {
+        Self { is_quota: false, ..Self::by_quota(kind) }
+    }
+}
+
 impl World {
     /// Somebody brings a policy, and takes it back later.
     pub(super) fn begin_to_deny(&mut self) {

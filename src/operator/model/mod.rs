@@ -12,7 +12,8 @@
 //! ```
 //!
 //! `admission.rs` denies what is written, for a while. `events.rs` has events, and keeps what is secret out of them.
-//! `flaw.rs` has faults that are put back on purpose, each of which must be noticed.
+//! `flaw.rs` has faults that are put back on purpose, each of which must be noticed. `between_sets.rs` has stories that
+//! are written down, as seeds seldom tell them.
 //!
 //! Each seed has a process of its own: libraries count what they did in one, and do otherwise by it.
 //! `FERRYMQ_MODEL_SEEDS=1000` tries so many fresh seeds, and one is run again so, with all that happens:
@@ -26,6 +27,7 @@
 mod admin;
 mod admission;
 mod api_server;
+mod between_sets;
 mod brokers;
 mod events;
 mod flaw;
