@@ -201,6 +201,15 @@ impl Journal {
     /// [`ReadError::Gone`] where the segment was deleted, [`ReadError::Damaged`] where the bytes are not those that were
     /// written, [`ReadError::Disk`] where the disk refuses, or the record's append failed.
     pub fn read(&self, position: Position) -> Result<Bytes, ReadError> {
+        self.read_quietly(position).map_err(|error| self.handle.shared.damaged(error))
+    }
+
+    /// As [`Journal::read`], but only the caller hears of damage, and not who asked for that by [`Journal::on_damage`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Journal::read`].
+    pub fn read_quietly(&self, position: Position) -> Result<Bytes, ReadError> {
         let Position { segment, offset, .. } = position;
         let shared = &self.handle.shared;
         let (file, seal) = {
@@ -223,13 +232,13 @@ impl Journal {
                 return ReadError::Gone { segment };
             }
             match fault {
-                ReadFault::Mismatch(mismatch) => shared.damaged(ReadError::Damaged {
+                ReadFault::Mismatch(mismatch) => ReadError::Damaged {
                     segment,
                     offset,
                     expected: mismatch.expected,
                     found: mismatch.found,
                     path: layout::segment_path(&shared.directory, segment),
-                }),
+                },
                 ReadFault::Disk(source) => ReadError::Disk { segment, offset, source },
             }
         })

@@ -21,6 +21,7 @@
 //! | `log.rs`, `log_index.rs`, `kept.rs` | a group's log in the journal, and what the machine needs of it; where all that lies |
 //! | `log/storage.rs`, `log/moving.rs` | that log, as openraft reads and writes it, and what of it is written again |
 //! | `log/marks.rs`, `log/reading.rs` | its vote and its marks; how its entries are read while they may move |
+//! | `log/scrub.rs` | [`Scrub`]: its entries are read only to see that they are still there |
 //! | `snapshot.rs`, `incoming.rs`, `state.rs` | a machine's state as a file, and as it comes in from another replica; a piece of it in memory at a time |
 //! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent |
 //! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |
@@ -80,6 +81,7 @@ pub use clock::Clock;
 pub use damage::Damage;
 pub use disk_reader::DiskReader;
 pub use group::{Group, GroupView, Leadership, Pending, ProposeError, ReconfigureError, Timing};
+pub use log::{Scrub, Scrubbed};
 pub use machine::{Applied, Machine};
 pub use network::{Lane, Transport, TransportError};
 pub use refill::RefillError;

@@ -12,6 +12,7 @@
 mod marks;
 mod moving;
 mod reading;
+mod scrub;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use ferrymq_journal::{AppendError, Journal, Payload as RecordPayload, Position, 
 use ferrymq_wire::Malformed;
 use tokio::sync::{oneshot, watch};
 
+pub use self::scrub::{Scrub, Scrubbed};
 use crate::{
     blocking::blocking,
     codec,

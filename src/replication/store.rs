@@ -412,6 +412,12 @@ impl Store {
         self.journal.is_short_of_space()
     }
 
+    /// Bytes that the journal may still take of the disk; none where the disk does not say.
+    #[must_use]
+    pub fn room(&self) -> Option<u64> {
+        self.journal.room()
+    }
+
     pub(crate) fn journal(&self) -> &Journal {
         &self.journal
     }

@@ -5,7 +5,7 @@ use std::{io, sync::atomic::Ordering};
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 
 use super::Group;
-use crate::machine::Machine;
+use crate::{log::Scrub, machine::Machine};
 
 /// A log may grow by this much, or by as much as its last snapshot has, before the next snapshot is made.
 const SNAPSHOT_AFTER_BYTES: u64 = 32 << 20;
@@ -81,5 +81,12 @@ impl<M: Machine> Group<M> {
             self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
         }
         self.rewrite(clean_before).await
+    }
+
+    /// Its log, to be scrubbed. For one step: it does not follow later snapshots.
+    #[must_use]
+    pub fn scrub(&self) -> Scrub {
+        let replayed_from = self.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index + 1);
+        Scrub::new(self.log.clone(), replayed_from)
     }
 }
