@@ -165,6 +165,7 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         archiving,
         restore_from,
         timing: ferrymq_broker::Timing::default(),
+        scrubbing: ferrymq_broker::Scrubbing::default(),
     };
     tracing::info!(
         directory = %configuration.data_directory.display(),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use ferrymq_broker::{
-    FirstNode, FirstUser, Formation, Node, RestoreOrder, RestoreTarget, Settings, StartError, Timing,
+    FirstNode, FirstUser, Formation, Node, RestoreOrder, RestoreTarget, Scrubbing, Settings, StartError, Timing,
 };
 use ferrymq_journal::Options;
 use ferrymq_replication::simulation::{ChangeOfVoters, Opened, Process};
@@ -210,6 +210,11 @@ impl World {
                 heartbeat: Duration::from_millis(250),
                 election: (Duration::from_millis(800), Duration::from_millis(1400)),
                 ..Timing::default()
+            },
+            scrubbing: Scrubbing {
+                first: Duration::from_secs(10),
+                between: Duration::from_secs(30),
+                again: Duration::from_secs(2),
             },
         };
         links.come_back(ordinal);

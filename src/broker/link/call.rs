@@ -65,6 +65,8 @@ pub(crate) enum Call {
     Linked,
     /// This auto-delete queue of a shard that you lead has a consumer: note that it goes with its last one. From level 3 on.
     NoteConsumer { shard: u32, queue: u64 },
+    /// Have you scrubbed all of your data, and know of nothing wrong with it? An earlier version refuses that.
+    IsSound,
 }
 
 impl Call {
@@ -158,6 +160,8 @@ pub(crate) enum Reply {
         nodes: Vec<u64>,
         in_reserve: bool,
     },
+    /// Whether all was scrubbed, and nothing is known to be wrong.
+    Sound(bool),
 }
 
 /// A consumer, as it is attached.

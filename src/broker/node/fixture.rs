@@ -9,7 +9,7 @@ use ferrymq_replication::{DiskReader, Group, Timing};
 use ferrymq_testkit::SimulatedDisk;
 use tokio::time::{Instant, timeout};
 
-use super::{Inner, QueuePlace, Settings, currency::Currency, inner::OpenCatalogue};
+use super::{Inner, QueuePlace, Scrubbing, Settings, currency::Currency, inner::OpenCatalogue};
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, Owner},
     data,
@@ -34,6 +34,7 @@ pub(crate) fn settings(disk: &SimulatedDisk) -> Settings {
         archiving: None,
         restore_from: None,
         timing: Timing::default(),
+        scrubbing: Scrubbing::default(),
     }
 }
 

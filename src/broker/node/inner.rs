@@ -17,8 +17,8 @@ use tokio::{
 };
 
 use super::{
-    OpenSession, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads, late::AllPutOff,
-    leaders::Leaders, left_behind::LeftBehind, passwords::Passwords, reach::Reach, search::Search,
+    OpenSession, ScrubFigures, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads,
+    late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, passwords::Passwords, reach::Reach, search::Search,
     willingness::Willingness,
 };
 use crate::{
@@ -99,6 +99,7 @@ pub(crate) struct Inner {
     pub(super) turns_to_fill: Semaphore,
     /// Damage to this node's data for which it is being filled anew.
     pub(super) damage: Mutex<Option<Record>>,
+    pub(super) scrubbed: Mutex<ScrubFigures>,
     /// Archives what this node leads, where anything is archived.
     pub(super) archiver: Option<Arc<Archiver>>,
     pub(super) jobs: Jobs,
@@ -175,6 +176,7 @@ impl Inner {
             runs: Mutex::default(),
             turns_to_fill: Semaphore::new(1),
             damage: Mutex::new(damage),
+            scrubbed: Mutex::default(),
             archiver,
             jobs: Jobs::default(),
             search: Mutex::default(),

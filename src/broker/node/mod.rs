@@ -32,6 +32,7 @@
 //! | `inherit.rs` | a shard in the place of one of which too little is left, made of that |
 //! | `offsets.rs` | how logs skip offsets where they may have lost their ends |
 //! | `recover.rs` | a cluster that lost most of its volumes, and goes on with what is left |
+//! | `scrubbing.rs` | how damage is looked for in what nobody reads, and when the node ends for it |
 //! | `heal.rs` | the end of what follows damage |
 //! | `archive.rs` | what this node archives |
 //! | `held.rs` | what stays on the disk because it is not archived yet, and its bound |
@@ -87,6 +88,7 @@ mod recover;
 mod renewal;
 mod requests;
 mod restore;
+mod scrubbing;
 mod search;
 mod start;
 mod statistics;
@@ -110,6 +112,7 @@ pub use phase::Phase;
 pub use placement::PlacementRefusal;
 pub use recover::Recovery;
 pub(crate) use requests::PATIENCE;
+pub use scrubbing::{ScrubFigures, Scrubbing};
 pub use start::{Node, Settings, StartError};
 pub use statistics::{LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics};
 pub use topic_list::{TopicList, TopicPage};

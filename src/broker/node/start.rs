@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{
     ClusterView, FormError, Formation, Inner, Objects, Phase, PlacementRefusal, Recovery, RestorationView, SafeToStop,
-    Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal, UserView,
+    Scrubbing, Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal, UserView,
 };
 use crate::{
     archiving::{ArchiveFigures, ArchiveOpener, Archiving, BackupView},
@@ -65,6 +65,8 @@ pub struct Settings {
     pub memory_high_water: u64,
     /// How quickly a lost leader is noticed.
     pub timing: Timing,
+    /// When it looks for damage in what nobody reads.
+    pub scrubbing: Scrubbing,
     /// Where it archives what it leads; nowhere where there is none.
     pub archiving: Option<Archiving>,
     /// The archive that its cluster is made of, where it is to be.

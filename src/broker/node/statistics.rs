@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::GroupView;
 
-use super::Inner;
+use super::{Inner, ScrubFigures};
 use crate::{
     catalogue::CATALOGUE_GROUP,
     counters::Count,
@@ -52,6 +52,8 @@ pub struct Statistics {
     pub queues: QueueTotals,
     /// Its journal.
     pub journal: ferrymq_journal::Statistics,
+    /// What scrubbing has found in that.
+    pub scrub: ScrubFigures,
 }
 
 /// What a node counted as messages passed between its clients and the cluster.
@@ -163,6 +165,7 @@ impl Inner {
         let shortage = self.shortage();
         // Before the others, whose locks are held until all of them are there: logins and publishers would wait for every shard.
         let (shards, queues, journal) = (self.shard_counts(), self.queue_totals(), self.store.journal_statistics());
+        let scrub = *self.scrub_figures();
         Statistics {
             serves: self.phase().0 == super::Phase::Serving,
             damaged: self.damage.lock().unwrap_or_else(std::sync::PoisonError::into_inner).is_some(),
@@ -182,6 +185,7 @@ impl Inner {
             shards,
             queues,
             journal,
+            scrub,
         }
     }
 

@@ -90,6 +90,7 @@ impl Inner {
             self.spawn(this.clone().release_lost_nodes());
             self.spawn(this.clone().keep_logs_short());
             self.spawn(this.clone().keep_tables_small());
+            self.spawn(this.clone().keep_scrubbing());
             self.spawn(this.clone().replace_dispensable_shards());
             self.spawn(this.clone().let_go_of_users(users));
             let current = this.clone();

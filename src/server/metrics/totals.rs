@@ -3,7 +3,9 @@
 use std::fmt;
 
 use ferrymq_admin_api::DiskUse;
-use ferrymq_broker::{ARCHIVE_LAG_BOUNDS, ArchiveFigures, MessageCounts, QueueTotals, ShardCounts, Statistics};
+use ferrymq_broker::{
+    ARCHIVE_LAG_BOUNDS, ArchiveFigures, MessageCounts, QueueTotals, ScrubFigures, ShardCounts, Statistics,
+};
 use ferrymq_journal::SYNC_BOUNDS;
 use prometheus_client::registry::Unit;
 
@@ -48,11 +50,27 @@ impl Written for Totals {
         write_queues(page, &self.statistics.queues)?;
         write_shards(page, &self.statistics.shards)?;
         self.write_journal(page)?;
+        write_scrub(page, self.statistics.scrub)?;
         if let Some(archive) = &self.archive {
             write_archive(page, archive)?;
         }
         self.write_limits(page)
     }
+}
+
+fn write_scrub(page: &mut Page<'_>, of: ScrubFigures) -> fmt::Result {
+    page.gauge(
+        "scrub_ended",
+        "When scrubbing last came to the end of a pass, with nothing wrong (seconds since 1970); 0 before that.",
+        Some(Unit::Seconds),
+        of.ended.unwrap_or(0) / 1000,
+    )?;
+    let found = [("damaged", of.damaged), ("unreadable", of.unreadable)];
+    page.gauges(
+        "scrub_found",
+        "1 while scrubbing stands at something needed that is damaged or unreadable; the log says where.",
+        found.map(|(fault, found)| (vec![("fault", fault)], found.into())),
+    )
 }
 
 fn write_archive(page: &mut Page<'_>, of: &ArchiveFigures) -> fmt::Result {
@@ -263,6 +281,7 @@ mod tests {
             sessions: 3,
             messages: MessageCounts { published: 7, published_bytes: 700, ..Default::default() },
             journal: ferrymq_journal::Statistics { syncs, live_bytes: 99, ..Default::default() },
+            scrub: ScrubFigures { ended: Some(5000), damaged: true, unreadable: false },
             short_of_disk: true,
             ..Default::default()
         };
@@ -295,6 +314,9 @@ mod tests {
             "ferrymq_journal_sync_seconds_bucket{le=\"0.0001\"} 2",
             "ferrymq_journal_sync_seconds_bucket{le=\"+Inf\"} 3",
             "ferrymq_journal_live_bytes 99",
+            "ferrymq_scrub_ended_seconds 5",
+            "ferrymq_scrub_found{fault=\"damaged\"} 1",
+            "ferrymq_scrub_found{fault=\"unreadable\"} 0",
             "ferrymq_short{resource=\"memory\"} 0",
             "ferrymq_short{resource=\"disk\"} 1",
             "ferrymq_disk_capacity_bytes 20",

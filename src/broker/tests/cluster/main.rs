@@ -16,8 +16,8 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_broker::{
-    ArchiveOpener, Archiving, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, Node, Session, Settings, Tcp,
-    Timing,
+    ArchiveOpener, Archiving, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, Node, Scrubbing, Session,
+    Settings, Tcp, Timing,
 };
 use ferrymq_core::{
     Broker, Confirmation, Credentials, Delivery, Event, EventReceiver, ExchangeName, LogPosition, Login, LoginRefused,
@@ -147,6 +147,7 @@ impl Cluster {
             archiving: self.archives.to.clone(),
             restore_from: self.archives.from.clone(),
             timing: Timing::default(),
+            scrubbing: Scrubbing::default(),
         }
     }
 
