@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_broker::StartError;
+use ferrymq_broker::{Scrubbing, Settings, StartError};
 use ferrymq_journal::{Journal, Options, Position, SystemDisk};
 use tokio::net::TcpListener;
 
@@ -111,6 +111,23 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+    }
+
+    /// Starts a node that scrubs all the time.
+    async fn start_scrubbing(&mut self, ordinal: usize) {
+        let soon = Duration::from_millis(50);
+        let scrubbing = Scrubbing { first: soon, between: soon, again: soon };
+        self.start_as(Settings { scrubbing, ..self.settings(ordinal) }).await;
+        self.all_serve().await;
+        self.all_healthy().await;
+    }
+
+    /// A byte of the first message in a node's journal, once that is read no more for an index.
+    async fn cold_message(&self, ordinal: usize) -> (PathBuf, u64) {
+        let segment = self.files(ordinal, "journal", ".journal").remove(0);
+        until("the oldest segment has an index", || segment.with_extension("index").exists()).await;
+        let offset = fs::read(&segment).unwrap().windows(64).position(|bytes| bytes == [b'x'; 64]).unwrap();
+        (segment, offset as u64)
     }
 
     async fn filled(&self, ordinal: usize) {
@@ -239,6 +256,36 @@ async fn damage_on_a_leader_that_runs_is_never_served() {
         }
         let (got, ()) = tokio::join!(client.take_all(&["a"], MESSAGES), cluster.restarted_when_damaged(before));
         assert_eq!(got, (0..MESSAGES).map(body).collect());
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damage_that_nobody_reads_is_found_and_is_set_aside_only_once_all_others_are_sound() {
+    in_time(async {
+        let (mut cluster, expected) = with_backlog().await;
+        for ordinal in [0, VICTIM] {
+            cluster.stop(ordinal).await;
+            cluster.start_scrubbing(ordinal).await;
+        }
+        let before = cluster.number(VICTIM);
+        let (other, own) = (cluster.cold_message(0).await, cluster.cold_message(VICTIM).await);
+        // The third has not scrubbed, and so holds both back.
+        flip(&other.0, other.1);
+        flip(&own.0, own.1);
+        let is_damaged = |ordinal| cluster.node(ordinal).statistics().scrub.damaged;
+        until("both have found their damage", || is_damaged(0) && is_damaged(VICTIM)).await;
+
+        // Either would be filled from the other, which would end at its own damage. A pass takes as long as many looks at that.
+        cluster.stop(2).await;
+        cluster.start_scrubbing(2).await;
+        until("the third has scrubbed", || cluster.node(2).statistics().scrub.ended.is_some()).await;
+        assert!([0, VICTIM].iter().all(|ordinal| cluster.node(*ordinal).failure().borrow().is_none()));
+
+        flip(&other.0, other.1);
+        cluster.restarted_when_damaged(before).await;
+        assert!(cluster.node(0).failure().borrow().is_none());
+        assert_eq!(cluster.client(VICTIM).await.take_all(&QUEUES, MESSAGES).await, expected);
     })
     .await;
 }
