@@ -136,12 +136,15 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
 fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
     let goes = |ordinal: &u32| {
         restart::loses_volume(observed, *ordinal)
-            && observed.pods.get(ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
+            && observed.pods.contains_key(ordinal)
             && observed.node(*ordinal).is_none_or(|node| node.cluster_id.is_some())
             && !observed.lost_volumes.contains_key(ordinal)
     };
-    let going: Vec<u32> = (0..there).filter(goes).collect();
-    if going.is_empty() || observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &going).is_empty()) {
+    // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
+    let away: Vec<u32> = (0..there).filter(goes).collect();
+    let runs = |ordinal: &u32| observed.pods.get(ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
+    let going: Vec<u32> = away.iter().copied().filter(runs).collect();
+    if going.is_empty() || observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
         return None;
     }
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
@@ -508,6 +511,13 @@ mod tests {
         assert!(matches!(scale, Scale { replicas: 3, step: Step::Refused { undo: None, .. } }), "{scale:?}");
         let between_two_sets = Observed { stateful_set: None, ..observed.clone() };
         assert_eq!(decide(&wanted(0), &between_two_sets), scale);
+        let deleted = observed.claims[&1].metadata.deletion_timestamp.clone();
+        observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted;
+        assert_eq!(
+            decide(&wanted(0), &observed).replicas,
+            3,
+            "one that stops with its volume is no majority with the last"
+        );
         observed.pods.remove(&1);
         assert_eq!(decide(&wanted(0), &observed).replicas, 0, "what went is not waited for");
     }
