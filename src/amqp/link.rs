@@ -102,7 +102,7 @@ pub(crate) struct Alarm {
 }
 
 /// What is done on a connection once a request was answered.
-type Then<'a, S, T> = Box<dyn FnOnce(&mut Link<'a, S, T>) -> Result<(), Stop> + Send + 'a>;
+pub(crate) type Then<'a, S, T> = Box<dyn FnOnce(&mut Link<'a, S, T>) -> Result<(), Stop> + Send + 'a>;
 
 /// Future that is ready when the broker is to let its clients go.
 pub(crate) type Shutdown = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -231,16 +231,21 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
     ) -> impl Future<Output = Result<(), Stop>> {
         // Before a future has it: each connection, however idle, would have room for the largest request.
-        self.ask_boxed(number, Box::pin(request), then)
+        self.ask_boxed(number, Box::pin(request), then, None)
     }
 
-    async fn ask_boxed<R: Send + 'a>(
+    /// The same. Where it has a `given_up`, the request goes no further once the client has gone, and that is done instead.
+    pub(crate) async fn ask_boxed<R: Send + 'a>(
         &mut self,
         number: u16,
         mut request: Pin<Box<impl Future<Output = R> + Send + 'a>>,
         then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
+        mut given_up: Option<Then<'a, S, T>>,
     ) -> Result<(), Stop> {
         self.settle_now();
+        if let Some(instead) = given_up.take_if(|_| self.has_gone()) {
+            return instead(self);
+        }
         if let Poll::Ready(answer) = poll_fn(|cx| Poll::Ready(request.as_mut().poll(cx))).await {
             return then(self, answer);
         }
@@ -250,7 +255,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             let then: Then<'a, S, T> = Box::new(move |link| then(link, answer).map_err(|stop| stop.at(method)));
             then
         };
-        self.requests.push(number, Box::pin(answered));
+        self.requests.push(number, Box::pin(answered), given_up);
         self.channels.waits(number);
         Ok(())
     }
@@ -262,10 +267,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         self.ends_at = Some(Box::pin(sleep_until(Instant::now() + LAST_REQUESTS)));
     }
 
-    /// Whether the client has gone without the answer that it wanted. Its request may have waited in the socket for long, as
-    /// while this broker was paused, and the client have gone on at another one.
-    pub(crate) fn has_given_up(&self, nowait: bool) -> bool {
-        !nowait && self.wire.has_gone()
+    /// Whether the client has gone. One that waits for the answer to its `connection.close` has not.
+    fn has_gone(&self) -> bool {
+        matches!(self.ended, Some(Stop::Gone | Stop::Socket(_))) || self.wire.has_gone()
     }
 
     /// Whether a request waits.
@@ -295,6 +299,10 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Looks which requests were answered; gives whether there are any.
     fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
+        // Requests get further only here, so nobody has to be woken when the client goes.
+        if self.requests.can_give_up() && self.has_gone() {
+            self.requests.give_up();
+        }
         if self.requests.poll(cx) {
             // The client may have spoken, and not have been listened to.
             self.wire.last_read = Instant::now();

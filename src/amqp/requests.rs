@@ -17,7 +17,8 @@ type Request<'a, A> = Pin<Box<dyn Future<Output = A> + Send + 'a>>;
 
 /// Requests and answers, each with the number of its channel.
 pub(crate) struct Requests<'a, A> {
-    waiting: Vec<(u16, Request<'a, A>)>,
+    /// Those that may be given up have what stands for their answer then.
+    waiting: Vec<(u16, Request<'a, A>, Option<A>)>,
     answered: VecDeque<(u16, A)>,
 }
 
@@ -28,8 +29,8 @@ impl<A> Default for Requests<'_, A> {
 }
 
 impl<'a, A> Requests<'a, A> {
-    pub(crate) fn push(&mut self, number: u16, request: Request<'a, A>) {
-        self.waiting.push((number, request));
+    pub(crate) fn push(&mut self, number: u16, request: Request<'a, A>, given_up: Option<A>) {
+        self.waiting.push((number, request, given_up));
     }
 
     pub(crate) fn has_waiting(&self) -> bool {
@@ -38,13 +39,27 @@ impl<'a, A> Requests<'a, A> {
 
     /// Whether one waits on such a channel.
     pub(crate) fn waits_on(&self, is_such: impl Fn(u16) -> bool) -> bool {
-        self.waiting.iter().any(|(number, _)| is_such(*number))
+        self.waiting.iter().any(|(number, ..)| is_such(*number))
+    }
+
+    /// Whether one waits that may be given up.
+    pub(crate) fn can_give_up(&self) -> bool {
+        self.waiting.iter().any(|(.., given_up)| given_up.is_some())
+    }
+
+    /// Drops all such; they count as answered.
+    pub(crate) fn give_up(&mut self) {
+        self.waiting.retain_mut(|(number, _, given_up)| {
+            let Some(answer) = given_up.take() else { return true };
+            self.answered.push_back((*number, answer));
+            false
+        });
     }
 
     /// Looks which were answered; gives whether any was just now.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let (mut at, before) = (0, self.answered.len());
-        while let Some((number, request)) = self.waiting.get_mut(at) {
+        while let Some((number, request, _)) = self.waiting.get_mut(at) {
             match request.as_mut().poll(cx) {
                 Poll::Pending => at += 1,
                 Poll::Ready(answer) => {
@@ -83,7 +98,7 @@ mod tests {
     fn no_room_is_kept_for_requests_that_waited_once() {
         let mut requests = Requests::<'_, u16>::default();
         for number in 1..=2047_u16 {
-            requests.push(number, Box::pin(ready(number)));
+            requests.push(number, Box::pin(ready(number)), None);
         }
         assert!(requests.poll(&mut Context::from_waker(Waker::noop())));
         let answers = std::iter::from_fn(|| requests.next_answer());

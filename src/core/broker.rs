@@ -96,7 +96,8 @@ pub struct Gotten {
 /// queues, and its exclusive queues are deleted.
 ///
 /// Every request is bounded in time: where there is no leader or no majority for long, it is refused as
-/// [`Refusal::Unavailable`].
+/// [`Refusal::Unavailable`]. A purge, a deletion or an unbinding may be dropped at any point: it is asked for no further then,
+/// and leaves nothing stuck.
 pub trait Session: Send + Sync + 'static {
     /// More was read from the client. What it asks until the next call of this, it sent before now: where the session has to
     /// learn first what there is, it does once for all of that. A front end that never says so has it learn each time.

@@ -2,7 +2,7 @@
 //!
 //! It does what the port says, at once, unless a test holds it back: [`FakeBroker::hold_publishes`],
 //! [`FakeBroker::hold_subscriptions`], [`FakeBroker::hold_cancels`], [`FakeBroker::hold_deliveries`],
-//! [`FakeBroker::hold_confirms`].
+//! [`FakeBroker::hold_confirms`], [`FakeBroker::hold_removals`].
 
 use std::{
     collections::HashMap,
@@ -32,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) subscriptions_held: watch::Sender<bool>,
     /// Cancels, though done, do not return while it is true.
     pub(crate) cancels_held: watch::Sender<bool>,
+    /// Purges, deletions and unbindings wait while it is true.
+    pub(crate) removals_held: watch::Sender<bool>,
     /// How many publishes wait.
     pub(crate) publishes_waiting: watch::Sender<usize>,
 }
@@ -60,6 +62,7 @@ impl FakeBroker {
                 publishes_held: watch::Sender::new(false),
                 subscriptions_held: watch::Sender::new(false),
                 cancels_held: watch::Sender::new(false),
+                removals_held: watch::Sender::new(false),
                 publishes_waiting: watch::Sender::new(0),
             }),
         }
@@ -93,6 +96,16 @@ impl FakeBroker {
     /// Lets cancels return.
     pub fn release_cancels(&self) {
         self.shared.cancels_held.send_replace(false);
+    }
+
+    /// From now on purges, deletions and unbindings wait before they do anything, as at a broker that is cut off.
+    pub fn hold_removals(&self) {
+        self.shared.removals_held.send_replace(true);
+    }
+
+    /// Lets them go on.
+    pub fn release_removals(&self) {
+        self.shared.removals_held.send_replace(false);
     }
 
     /// From now on deliveries are on their way, and do not arrive.

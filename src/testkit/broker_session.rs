@@ -15,6 +15,16 @@ pub struct FakeSession {
     pub(crate) number: SessionNumber,
 }
 
+impl FakeSession {
+    async fn until_removals_go_on(&self) {
+        if *self.shared.removals_held.borrow() {
+            let mut held = self.shared.removals_held.subscribe();
+            // The sender lives as long as this.
+            let _ = held.wait_for(|held| !held).await;
+        }
+    }
+}
+
 impl Drop for FakeSession {
     fn drop(&mut self) {
         self.shared.state().close(self.number);
@@ -47,6 +57,7 @@ impl Session for FakeSession {
     }
 
     async fn delete_exchange(&self, name: &ExchangeName, if_unused: bool) -> Result<(), Refusal> {
+        self.until_removals_go_on().await;
         self.shared.state().delete_exchange(name, if_unused)
     }
 
@@ -66,10 +77,12 @@ impl Session for FakeSession {
     }
 
     async fn delete_queue(&self, name: &QueueName, if_unused: bool, if_empty: bool) -> Result<u64, Refusal> {
+        self.until_removals_go_on().await;
         self.shared.state().delete_queue(self.number, name, if_unused, if_empty)
     }
 
     async fn purge_queue(&self, name: &QueueName) -> Result<u64, Refusal> {
+        self.until_removals_go_on().await;
         let mut state = self.shared.state();
         let queue = state.queue(self.number, name)?;
         Ok(queue.ready.drain(..).count() as u64)
@@ -80,6 +93,7 @@ impl Session for FakeSession {
     }
 
     async fn unbind(&self, binding: BindingDeclaration) -> Result<(), Refusal> {
+        self.until_removals_go_on().await;
         self.shared.state().unbind(self.number, &binding)
     }
 

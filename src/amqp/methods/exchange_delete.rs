@@ -16,10 +16,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     method: ExchangeDelete,
 ) -> Result<(), Stop> {
     let (name, session) = (convert::named_exchange(method.exchange)?, link.session);
-    if link.has_given_up(method.nowait) {
-        tracing::info!(user = %link.peer.user, exchange = name.as_str(), "an exchange is not deleted: who asked for that has gone");
-        return Ok(());
-    }
+    let what = format!("deletion of exchange '{name}'");
     let deleted = move |link: &mut Link<'_, S, T>, deleted: Result<(), Refusal>| {
         deleted.map_err(Exception::from)?;
         if !method.nowait {
@@ -27,5 +24,12 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         }
         Ok(())
     };
-    link.ask(number, async move { session.delete_exchange(&name, method.if_unused).await }, deleted).await
+    link.ask_to_remove(
+        number,
+        method.nowait,
+        what,
+        async move { session.delete_exchange(&name, method.if_unused).await },
+        deleted,
+    )
+    .await
 }

@@ -5,8 +5,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     convert,
-    fault::{Code, Exception},
-    link::Link,
+    fault::{Code, Exception, Stop},
+    link::{Link, Then},
 };
 
 pub(crate) mod basic_ack;
@@ -26,7 +26,25 @@ pub(crate) mod queue_declare;
 pub(crate) mod queue_delete;
 pub(crate) mod queue_purge;
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
+    /// As [`Link::ask`], for a request that takes something away; `what` names it in the log. It is given up where the client
+    /// has gone without the answer that it wanted, before it begins or while it waits: the client may have gone on at another
+    /// broker while this one was paused or cut off, and the request would take what it has made there.
+    fn ask_to_remove<R: Send + 'a>(
+        &mut self,
+        number: u16,
+        nowait: bool,
+        what: String,
+        request: impl Future<Output = R> + Send + 'a,
+        then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
+    ) -> impl Future<Output = Result<(), Stop>> {
+        let given_up: Then<'a, S, T> = Box::new(move |link: &mut Link<'a, S, T>| {
+            tracing::info!(user = %link.peer.user, what = what.as_str(), "a request is given up: who asked has gone");
+            Ok(())
+        });
+        self.ask_boxed(number, Box::pin(request), then, (!nowait).then_some(given_up))
+    }
+
     /// The queue that is meant: an empty name stands for the one that the channel declared last.
     fn queue(&mut self, number: u16, name: ByteString) -> Result<QueueName, Exception> {
         if !name.is_empty() {

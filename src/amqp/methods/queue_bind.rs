@@ -32,16 +32,13 @@ pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     method: QueueUnbind,
 ) -> Result<(), Stop> {
     let binding = binding(link, number, method.queue, method.exchange, method.routing_key)?;
-    if link.has_given_up(false) {
-        tracing::info!(user = %link.peer.user, queue = binding.queue.as_str(), "a queue is not unbound: who asked for that has gone");
-        return Ok(());
-    }
+    let what = format!("unbinding of queue '{}'", binding.queue);
     let unbound = move |link: &mut Link<'_, S, T>, unbound: Result<(), Refusal>| {
         unbound.map_err(Exception::from)?;
         link.send(number, QueueUnbindOk {});
         Ok(())
     };
-    link.ask(number, link.session.unbind(binding), unbound).await
+    link.ask_to_remove(number, false, what, link.session.unbind(binding), unbound).await
 }
 
 fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(

@@ -15,10 +15,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     method: QueueDelete,
 ) -> Result<(), Stop> {
     let (queue, session) = (link.queue(number, method.queue)?, link.session);
-    if link.has_given_up(method.nowait) {
-        tracing::info!(user = %link.peer.user, queue = queue.as_str(), "a queue is not deleted: who asked for that has gone");
-        return Ok(());
-    }
+    let what = format!("deletion of queue '{queue}'");
     let (if_unused, if_empty) = (method.if_unused, method.if_empty);
     let deleted = move |link: &mut Link<'_, S, T>, messages: Result<u64, Refusal>| {
         let messages = messages.map_err(Exception::from)?;
@@ -27,5 +24,12 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         }
         Ok(())
     };
-    link.ask(number, async move { session.delete_queue(&queue, if_unused, if_empty).await }, deleted).await
+    link.ask_to_remove(
+        number,
+        method.nowait,
+        what,
+        async move { session.delete_queue(&queue, if_unused, if_empty).await },
+        deleted,
+    )
+    .await
 }

@@ -15,10 +15,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     method: QueuePurge,
 ) -> Result<(), Stop> {
     let (queue, session) = (link.queue(number, method.queue)?, link.session);
-    if link.has_given_up(method.nowait) {
-        tracing::info!(user = %link.peer.user, queue = queue.as_str(), "a queue is not purged: who asked for that has gone");
-        return Ok(());
-    }
+    let what = format!("purge of queue '{queue}'");
     let purged = move |link: &mut Link<'_, S, T>, messages: Result<u64, Refusal>| {
         let messages = messages.map_err(Exception::from)?;
         if !method.nowait {
@@ -26,5 +23,5 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         }
         Ok(())
     };
-    link.ask(number, async move { session.purge_queue(&queue).await }, purged).await
+    link.ask_to_remove(number, method.nowait, what, async move { session.purge_queue(&queue).await }, purged).await
 }

@@ -1,14 +1,20 @@
 //! Exchanges, queues, bindings, and what is refused about them.
 
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
 use ferrymq_amqp::{
     Settings,
     codec::{
-        BasicConsume, BasicPublish, ChannelClose, ChannelFlow, ChannelOpen, ExchangeBind, ExchangeDeclare,
-        ExchangeDelete, Method, QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk, QueuePurge,
-        QueuePurgeOk, QueueUnbind, Table, TxSelect,
+        BasicConsume, BasicPublish, ChannelClose, ChannelFlow, ChannelOpen, ConnectionClose, ExchangeBind,
+        ExchangeDeclare, ExchangeDelete, Method, QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk,
+        QueuePurge, QueuePurgeOk, QueueUnbind, Table, TxSelect,
     },
 };
 use ferrymq_testkit::FakeBroker;
+use tokio::{io::DuplexStream, time::timeout};
 
 use crate::client::{Client, closed};
 
@@ -243,9 +249,9 @@ async fn a_channel_must_be_open_once_and_within_the_limit() {
     assert_eq!(client.connection_closed().await.0, 530);
 }
 
-/// A client with a channel and the queue `q`, whose socket says that it has gone.
-async fn gone(broker: &FakeBroker) -> Client {
-    let mut client = Client::watched(broker, Settings::default(), 1 << 20, |_| true);
+/// A client with a channel and the queue `q`, with what says whether it has gone.
+async fn watched(broker: &FakeBroker, has_gone: fn(&DuplexStream) -> bool) -> Client {
+    let mut client = Client::watched(broker, Settings::default(), 1 << 20, has_gone);
     client.log_in("guest", "guest").await;
     client.tune(0, 0, 0).await;
     client.method(0).await;
@@ -257,7 +263,7 @@ async fn gone(broker: &FakeBroker) -> Client {
 #[tokio::test]
 async fn no_binding_and_no_exchange_goes_for_a_client_that_wanted_an_answer_and_has_gone() {
     let broker = FakeBroker::new();
-    let mut client = gone(&broker).await;
+    let mut client = watched(&broker, |_| true).await;
     client.ask(1, exchange("e", "fanout")).await;
     client.ask(1, QueueBind { queue: "q".into(), exchange: "e".into(), ..Default::default() }).await;
     client.send(1, QueueUnbind { queue: "q".into(), exchange: "e".into(), ..Default::default() }).await;
@@ -270,7 +276,7 @@ async fn no_binding_and_no_exchange_goes_for_a_client_that_wanted_an_answer_and_
 #[tokio::test]
 async fn nothing_is_purged_or_deleted_for_a_client_that_wanted_an_answer_and_has_gone() {
     let broker = FakeBroker::new();
-    let mut client = gone(&broker).await;
+    let mut client = watched(&broker, |_| true).await;
     client.publish(1, "q", b"m").await;
     for (nowait, left) in [(false, [Some((1, 0)); 2]), (true, [Some((0, 0)), None])] {
         client.send(1, QueuePurge { queue: "q".into(), nowait, ..Default::default() }).await;
@@ -279,5 +285,66 @@ async fn nothing_is_purged_or_deleted_for_a_client_that_wanted_an_answer_and_has
         client.send(1, QueueDelete { queue: "q".into(), nowait, ..Default::default() }).await;
         client.sync(1).await;
         assert_eq!([purged, broker.depth("q")], left);
+    }
+}
+
+/// A client whose requests wait: all that take something from `q`, which has a message and is bound to `e`, and a deletion of
+/// `unanswered` with `nowait`.
+async fn removing(broker: &FakeBroker, has_gone: fn(&DuplexStream) -> bool) -> Client {
+    let mut client = watched(broker, has_gone).await;
+    client.declare(1, "unanswered").await;
+    client.ask(1, exchange("e", "fanout")).await;
+    client.ask(1, QueueBind { queue: "q".into(), exchange: "e".into(), ..Default::default() }).await;
+    client.publish(1, "q", b"m").await;
+    for channel in 2..=6 {
+        client.open(channel).await;
+    }
+    broker.hold_removals();
+    client.send(2, QueuePurge { queue: "q".into(), ..Default::default() }).await;
+    client.send(3, QueueUnbind { queue: "q".into(), exchange: "e".into(), ..Default::default() }).await;
+    client.send(4, ExchangeDelete { exchange: "e".into(), ..Default::default() }).await;
+    client.send(5, QueueDelete { queue: "q".into(), ..Default::default() }).await;
+    client.send(6, QueueDelete { queue: "unanswered".into(), nowait: true, ..Default::default() }).await;
+    client.sync(1).await;
+    client
+}
+
+/// Sees that of those requests only the one with `nowait` was carried out.
+async fn only_the_unanswered_is_removed(broker: &FakeBroker, other: &mut Client) {
+    assert_eq!([broker.depth("q"), broker.depth("unanswered")], [Some((1, 0)), None]);
+    other.publish_as(1, BasicPublish { exchange: "e".into(), ..Default::default() }, &[], b"m").await;
+    other.sync(1).await;
+    assert_eq!(broker.depth("q"), Some((2, 0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_waits_to_take_something_away_is_given_up_when_its_client_goes() {
+    let broker = FakeBroker::new();
+    let client = removing(&broker, |_| false).await;
+    drop(client.socket);
+    // The end of the socket is read meanwhile.
+    let mut other = Client::with_channel(&broker).await;
+    broker.release_removals();
+    timeout(Duration::from_secs(10), client.server).await.unwrap().unwrap();
+    only_the_unanswered_is_removed(&broker, &mut other).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_waits_to_take_something_away_before_a_close_is_done_only_for_a_client_that_stays() {
+    static HAS_GONE: AtomicBool = AtomicBool::new(false);
+    for goes in [false, true] {
+        let broker = FakeBroker::new();
+        let mut client = removing(&broker, |_| HAS_GONE.load(Ordering::Relaxed)).await;
+        client.send(0, ConnectionClose::default()).await;
+        // The close is read meanwhile, and nothing after it.
+        let mut other = Client::with_channel(&broker).await;
+        HAS_GONE.store(goes, Ordering::Relaxed);
+        broker.release_removals();
+        timeout(Duration::from_secs(10), &mut client.server).await.unwrap().unwrap();
+        if goes {
+            only_the_unanswered_is_removed(&broker, &mut other).await;
+        } else {
+            assert_eq!(broker.depth("q"), None);
+        }
     }
 }
