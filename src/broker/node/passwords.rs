@@ -81,6 +81,8 @@ impl Passwords {
     pub(super) async fn is_right(&self, user: &str, stored: Option<&str>, password: &str, address: IpAddr) -> bool {
         let stored = stored.unwrap_or(NOBODYS);
         let given = self.key.hash_one((user, stored, password));
+        // Also for where it came from before. Else each new pod would wait in the turn of its /64, and any neighbour that
+        // guesses could keep it out.
         let address = counted_as(address);
         let known = self.known().says_at_once(user, given, address);
         let right = match known {
