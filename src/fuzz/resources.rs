@@ -1,10 +1,10 @@
 //! What people and the operator write: files of resources, calls of the admin API, permissions.
 
 use ferrymq_admin_api::{
-    AdminError, Adoption, BackupRemoval, BackupRequest, BackupView, ClusterStatus, Configuration, Draining, Formation,
-    Member, NewUser, NodeRemoval, NodeStatus, Owner, QueueInTopic, Safety, ShardLoss, ShardRemoval, TopicDeclaration,
-    TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserView, UsersAfter,
-    ZoneOfNode,
+    AdminError, Adoption, AsSeen, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus,
+    Configuration, Draining, Formation, Member, NewUser, NodeRemoval, NodeStatus, Owner, QueueInTopic, Safety,
+    ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
+    UserList, UserRemoval, UserView, UsersAfter, ZoneOfNode,
 };
 use ferrymq_api::{CheckedUser, Resource, User, parse_resources};
 use serde::{Serialize, de::DeserializeOwned};
@@ -83,27 +83,28 @@ pub(crate) fn examples() -> Vec<Vec<u8>> {
 }
 
 /// What is read of each request and answer of the admin API, and of a broker's configuration.
-const CALLS: [fn(&[u8]); 26] = [
+const CALLS: [fn(&[u8]); 27] = [
     there_and_back::<AdminError>,
     there_and_back::<BackupRemoval>,
     there_and_back::<BackupRequest>,
     there_and_back::<BackupView>,
+    there_and_back::<CatalogueView>,
     there_and_back::<ClusterStatus>,
     there_and_back::<Configuration>,
     there_and_back::<Draining>,
     there_and_back::<Formation>,
-    there_and_back::<NewUser>,
+    there_and_back::<AsSeen<NewUser>>,
     there_and_back::<NodeRemoval>,
     there_and_back::<NodeStatus>,
     there_and_back::<Safety>,
     there_and_back::<ShardLoss>,
     there_and_back::<ShardRemoval>,
-    there_and_back::<TopicDeclaration>,
+    there_and_back::<AsSeen<TopicDeclaration>>,
     there_and_back::<TopicList>,
     there_and_back::<TopicRemoval>,
     there_and_back::<TopicView>,
     there_and_back::<TopicsAfter>,
-    there_and_back::<UserDeclaration>,
+    there_and_back::<AsSeen<UserDeclaration>>,
     there_and_back::<UserList>,
     there_and_back::<UserRemoval>,
     there_and_back::<UserView>,
@@ -145,6 +146,7 @@ pub(crate) fn calls() -> Vec<Vec<u8>> {
         queues: vec![QueueInTopic { name: "paid".to_owned(), routing_keys: vec!["paid.*".to_owned()] }],
         log: None,
     };
+    let topic = AsSeen { declaration: topic, seen: Some(7) };
     [serde_json::to_vec(&formation), serde_json::to_vec(&topic)].map(|call| call.expect("its keys are texts")).into()
 }
 
