@@ -20,7 +20,7 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// The topic or user that a command declares or removes. No such command changes the nodes; any other one may.
+    /// The topic or user that a command declares or removes. Any other one may change the nodes; these can only end a drain.
     pub(crate) fn of(command: &Command) -> Self {
         let mut hasher = DefaultHasher::new();
         match command {

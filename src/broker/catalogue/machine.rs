@@ -98,17 +98,15 @@ impl Machine for CatalogueMachine {
         self.is_outgrown |= command.is_none();
         // A node goes only as it is being emptied, or as the numbers of nodes are counted on.
         let (next_node, draining) = (self.catalogue.records.next_node, self.catalogue.draining.clone());
-        let subject = command.as_ref().map(Subject::of);
+        let declared = command.as_ref().map(Subject::of).filter(|subject| *subject != Subject::Nodes);
         let answer = match command {
             Some(command) => self.catalogue.apply(command),
             None => Answer::Denied(Denied::Not { reason: "the command is of a newer version".into() }),
         };
-        let changed = subject.filter(|subject| match subject {
-            Subject::Nodes => next_node != self.catalogue.records.next_node || draining != self.catalogue.draining,
-            // Also the removal of what is not there: its declaration may be on its way.
-            Subject::Declared(_) => !matches!(answer, Answer::Denied(_)),
-        });
-        self.changes.note(at.index, changed);
+        let has_other_nodes = next_node != self.catalogue.records.next_node || draining != self.catalogue.draining;
+        self.changes.note(at.index, has_other_nodes.then_some(Subject::Nodes));
+        // Also the removal of what is not there: its declaration may be on its way.
+        self.changes.note(at.index, declared.filter(|_| !matches!(answer, Answer::Denied(_))));
         self.is_outgrown |= self.catalogue.level > self.supports;
         if !self.is_outgrown {
             self.applied.send_replace(at.index);

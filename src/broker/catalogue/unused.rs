@@ -58,8 +58,11 @@ impl Catalogue {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_core::ExchangeKind;
+    use ferrymq_replication::{Applied, Machine as _};
+
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, NodeRecord};
+    use crate::catalogue::{CatalogueMachine, Command, NodeRecord, Subject, TopicQueueSpec, TopicSpec};
 
     const DRAIN: Command = Command::DrainWithoutUnused { ordinal: 4 };
 
@@ -122,6 +125,28 @@ mod tests {
             assert!(catalogue.draining.is_empty() && catalogue.records.shards.len() == 24);
             assert!(matches!(catalogue.apply(Command::RemoveNode { ordinal: 4 }), Answer::Denied(_)));
         }
+    }
+
+    #[test]
+    fn a_topic_that_ends_a_drain_has_changed_the_nodes() {
+        let (mut machine, _) = CatalogueMachine::new();
+        machine.catalogue = with_unused_shards();
+        machine.catalogue.apply(DRAIN);
+        let topic = TopicSpec {
+            virtual_host: "/".into(),
+            name: "life".into(),
+            owner_name: "o".into(),
+            owner_uid: "o".into(),
+            adopt: true,
+            kind: ExchangeKind::Topic,
+            mirrors: Some(5),
+            bindings: Vec::new(),
+            queues: vec![TopicQueueSpec { name: "paid".into(), keys: Vec::new() }],
+        };
+        let command = CatalogueMachine::encode(&Command::DeclareTopic { topic, empty: Vec::new() }).unwrap();
+        machine.apply(Applied { index: 2, term: 1, time: 0 }, command, &mut Vec::new());
+        assert!(machine.catalogue.draining.is_empty());
+        assert_eq!([1, 2].map(|seen| machine.is_same_since(Subject::Nodes, seen)), [false, true]);
     }
 
     #[test]

@@ -113,7 +113,7 @@ pub(super) struct OpenCatalogue {
     pub(super) group: Arc<Group<CatalogueMachine>>,
     pub(super) applied: watch::Receiver<u64>,
     pub(super) reconfiguring: tokio::sync::Mutex<()>,
-    /// Held while a command is put into the log that may change the nodes.
+    /// Held while a command is put into the log whose subject is the nodes.
     pub(super) proposing: tokio::sync::Mutex<()>,
     /// The same for those that declare or remove a topic or a user: several, so that few of them wait for each other.
     pub(super) declaring: [tokio::sync::Mutex<()>; 32],
