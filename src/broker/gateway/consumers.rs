@@ -442,10 +442,13 @@ impl Consumers {
             return None;
         }
         *told = (term, epoch);
-        let (mut attachments, mut under_way) = (Vec::new(), Vec::new());
-        // Who only wants to consume asks by itself: it could take a queue from who has it for itself.
-        let attached = state.consumers.iter_mut().filter(|(_, entry)| entry.shard == shard && entry.is_attached);
-        for (consumer, entry) in attached {
+        let (mut attachments, mut under_way, mut attaching) = (Vec::new(), Vec::new(), Vec::new());
+        for (consumer, entry) in state.consumers.iter_mut().filter(|(_, entry)| entry.shard == shard) {
+            // Who only wants to consume asks by itself: it could take a queue from who has it for itself.
+            if !entry.is_attached {
+                attaching.push(*consumer);
+                continue;
+            }
             attachments.push(entry.attachment.clone());
             // What was passed on is under way no more for who counts from here.
             entry.passed_on = Window::default();
@@ -453,7 +456,7 @@ impl Consumers {
         }
         let held = state.holds.of_shard(shard);
         let getting = state.getting.iter().filter(|(_, of)| **of == shard).map(|(number, _)| *number).collect();
-        Some(Claims { epoch, attachments, held, getting, under_way })
+        Some(Claims { epoch, attachments, held, getting, under_way, attaching })
     }
 }
 

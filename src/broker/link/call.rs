@@ -215,6 +215,8 @@ pub(crate) struct Claims {
     pub(crate) getting: Vec<u64>,
     /// What is under way to consumers, by their numbers: as much less may be sent to them.
     pub(crate) under_way: Vec<(u64, Window)>,
+    /// Consumers that are there, and not among the attachments: none of them has left its queue. An earlier version names none.
+    pub(crate) attaching: Vec<u64>,
 }
 
 impl Claims {
@@ -429,8 +431,9 @@ mod tests {
         let claims = |under_way| Claims { epoch: 7, getting: vec![3], under_way, ..Claims::default() };
         let notice = |under_way| encode(&Notice::Claims { shard: 1, term: 2, claims: claims(under_way) });
         let whole = notice(Vec::new());
-        let Ok(Notice::Claims { claims, .. }) = decode(&whole[..whole.len() - 1]) else { panic!("it is read") };
+        let Ok(Notice::Claims { claims, .. }) = decode(&whole[..whole.len() - 2]) else { panic!("it is read") };
         assert_eq!((claims.epoch, claims.getting, claims.under_way), (7, vec![3], Vec::new()));
+        assert!(claims.attaching.is_empty());
         let more = notice(vec![(3, Window { deliveries: 1, bytes: 2 })]);
         assert!(matches!(decode(&more), Ok(Notice::Claims { .. })));
         assert!(decode::<Notice>(&[200]).is_err());

@@ -29,7 +29,7 @@ impl Doubt {
         claims.epoch >= self.epoch
     }
 
-    /// Consumers that are there no more.
+    /// Consumers that the node does not take to be attached.
     pub(super) fn gone(self, claims: &Claims) -> Vec<(QueueId, ConsumerKey)> {
         let there: HashSet<u64> = claims.attachments.iter().map(|attachment| attachment.consumer).collect();
         self.attached.into_iter().filter(|(_, key)| !there.contains(&key.consumer)).collect()

@@ -1,7 +1,7 @@
 //! What nodes tell a leader of what their consumers hold: it is told by each that is within reach when it begins to lead, and
 //! again by one whose connection broke.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use ferrymq_queue::{ConsumerKey, UnderWay, Window};
 use ferrymq_replication::NodeId;
@@ -77,9 +77,12 @@ impl ShardState {
         tracing::trace!(shard = self.shard, node, term, ?claims, "is told");
         let is_settled = lead.doubts.get(&node).is_some_and(|doubt| doubt.is_settled_by(&claims));
         let doubt = if is_settled { lead.doubts.remove(&node) } else { None };
+        let attaching: HashSet<u64> = claims.attaching.iter().copied().collect();
         // First, as one of these may have had a queue for itself that another one has now.
         for (queue, key) in doubt.into_iter().flat_map(|doubt| doubt.gone(&claims)) {
-            if lead.handouts.get_mut(&queue).is_some_and(|handout| handout.detach(key)) {
+            let was_attached = lead.handouts.get_mut(&queue).is_some_and(|handout| handout.detach(key));
+            // One that has not heard that it was attached asks again: its queue has as much time as for one that is cut off.
+            if was_attached && !attaching.contains(&key.consumer) {
                 lead.left.insert(queue);
             }
         }

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod cut_off;
+mod lost_answers;
 
 use std::sync::{OnceLock, Weak};
 
