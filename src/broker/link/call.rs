@@ -33,8 +33,9 @@ pub(crate) enum Call {
     /// Attach a consumer.
     Attach { shard: u32, attachment: Attachment },
     /// Hand out one message to the get of this number; the same one where it asks again. One that has more bytes than there
-    /// is room for is kept for it, and not sent; 0 is room for any.
-    Get { shard: u32, queue: u64, number: u64, again: bool, room: u64 },
+    /// is room for is kept for it, and not sent; 0 is room for any. Not where you lead in a later term than this one:
+    /// another leader may have answered that get since. An earlier version names none, which is 0.
+    Get { shard: u32, queue: u64, number: u64, again: bool, room: u64, term: u64 },
     /// Remove every message that is ready; of these numbers, from the first to the last, as many as you get to within a second.
     /// An earlier version names none, and waits for all.
     Purge { shard: u32, queue: u64, numbers: Option<(u64, u64)> },
@@ -443,6 +444,8 @@ mod tests {
         assert!(matches!(decode(&shard[..shard.len() - 2]), Ok(Reply::Shard { last: (1, 2), had: (0, 0), .. })));
         let count = encode(&Call::Count { shard: 1, queues: vec![7], for_client: true });
         assert!(matches!(decode(&count[..count.len() - 1]), Ok(Call::Count { for_client: false, .. })));
+        let get = encode(&Call::Get { shard: 1, queue: 7, number: 3, again: false, room: 9, term: 2 });
+        assert!(matches!(decode(&get[..get.len() - 1]), Ok(Call::Get { room: 9, term: 0, .. })));
         let propose = encode(&Call::Propose { command: vec![7], seen: Some(9) });
         assert_eq!(propose[..], [2, 1, 7, 1, 9]);
         assert!(matches!(decode(&propose[..3]), Ok(Call::Propose { seen: None, .. })));

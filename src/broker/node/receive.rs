@@ -201,9 +201,9 @@ impl Inner {
                 self.attach(from, shard, &attachment).map_or(Reply::NotLeader, Reply::Attached)
             }
             Call::Get { .. } if !self.reaches(from) => Reply::NotLeader,
-            Call::Get { shard, queue, number, again, room } => {
+            Call::Get { shard, queue, number, again, room, term } => {
                 let key = ConsumerKey { node: from, consumer: number };
-                let got = self.get_here(key, shard, queue, again).await;
+                let got = self.get_here(key, shard, queue, again, term).await;
                 let bytes: u64 = got.iter().flatten().map(|got| got.bytes.len() as u64).sum();
                 match got {
                     Some(_) if room > 0 && bytes > room => Reply::NoRoom { bytes },
@@ -297,6 +297,10 @@ fn same(a: &str, b: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use futures::FutureExt as _;
+
     use super::*;
     use crate::{
         gateway::NewConsumer,
@@ -340,6 +344,16 @@ mod tests {
         // The other node said so while it led.
         node.on_notice(2, Notice::Gone { consumer: first.consumer });
         assert_eq!(replica.group.machine().attach(node.id(), &second), Some(true));
+    }
+
+    #[tokio::test]
+    async fn a_get_is_answered_only_in_a_term_that_its_node_has_heard_of() {
+        let (node, queue, term) = leader().await;
+        node.replica(queue.shard).unwrap().group.machine().lead(term + 2, BTreeSet::new());
+        let mut get = Box::pin(node.get(&queue, 1, node.memory()));
+        assert!(get.as_mut().now_or_never().is_none());
+        node.on_leads(node.id(), vec![(queue.shard, term + 2)], None, true, 0);
+        assert!(matches!(timeout(PATIENCE, get).await, Ok(Ok(None))));
     }
 
     #[test]

@@ -351,9 +351,10 @@ impl Inner {
         shard: u32,
         queue: u64,
         again: bool,
+        term: u64,
     ) -> Option<Option<GetReply>> {
         let replica = self.replica(shard)?;
-        let taken = replica.group.machine().get(key, queue, again)?;
+        let taken = replica.group.machine().get(key, queue, again, term)?;
         Some(match taken {
             Taken::Nothing => None,
             Taken::Message(reply) => Some(reply),
@@ -375,7 +376,10 @@ impl Inner {
         let (shard, queue, until) = (place.shard, place.id.get(), Instant::now() + PATIENCE);
         let (mut room, mut took) = (if memory.try_take(ROOM_TO_GET) { ROOM_TO_GET } else { LITTLE }, false);
         loop {
-            let call = move |again| encode(&Call::Get { shard, queue, number, again: again || took, room });
+            let call = move |again| {
+                let term = self.leaders.term_of(shard).unwrap_or(0);
+                encode(&Call::Get { shard, queue, number, again: again || took, room, term })
+            };
             match self.ask_leader_or_again(shard, LONGEST_ANSWER, call).await? {
                 Reply::NoRoom { bytes } => (room, took) = (bytes, true),
                 reply => return Ok((reply, memory)),

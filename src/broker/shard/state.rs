@@ -257,8 +257,11 @@ impl ShardState {
     }
 
     /// Takes a message for a get; `None` where this replica does not lead, or has paused. A get that asks again is given what it took.
-    pub(crate) fn get(&mut self, key: ConsumerKey, queue: u64, again: bool) -> Option<Taken> {
-        let lead = self.lead.as_mut()?;
+    ///
+    /// `None` also where it was meant for the leader of an earlier term; 0 is for any. Another leader may have answered it
+    /// meanwhile, and nobody would give back what it took here.
+    pub(crate) fn get(&mut self, key: ConsumerKey, queue: u64, again: bool, meant_for: u64) -> Option<Taken> {
+        let lead = self.lead.as_mut().filter(|lead| meant_for == 0 || meant_for >= lead.term)?;
         if !lead.awaited.is_empty() || lead.is_paused {
             return None;
         }

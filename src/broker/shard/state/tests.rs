@@ -407,7 +407,7 @@ fn a_leader_that_has_paused_hands_out_nothing_and_leaves_no_consumer_silent_when
     state.attach(2, &attachment(7)).unwrap();
     state.pause(1);
     state.read(1, vec![(1, Some(entries[0].clone()))]);
-    assert!(state.get(ConsumerKey { node: 2, consumer: 8 }, QUEUE.get(), false).is_none());
+    assert!(state.get(ConsumerKey { node: 2, consumer: 8 }, QUEUE.get(), false, 1).is_none());
     assert_eq!(state.purge(QUEUE.get(), None), None);
     assert_eq!(state.count(&[QUEUE.get()]).unwrap()[0].ready, 1, "status and metrics go on");
     state.resume(2);
@@ -483,12 +483,24 @@ fn what_a_get_took_that_was_given_up_goes_back_and_nothing_else() {
     let (mut state, _) = leader(&Arc::default(), &[&[(QUEUE, 1), (QUEUE, 1)]]);
     let get = |consumer| ConsumerKey { node: 2, consumer };
     for number in [5, 6] {
-        assert!(matches!(state.get(get(number), QUEUE.get(), false), Some(Taken::Elsewhere(..))));
+        assert!(matches!(state.get(get(number), QUEUE.get(), false, 1), Some(Taken::Elsewhere(..))));
     }
     let lost = state.given_up(get(6), QUEUE.get()).unwrap();
     assert_eq!((lost.node, lost.held), (2, vec![(QUEUE, vec![Holding { message: 2, returns: 0 }])]));
     assert!(state.given_up(get(6), QUEUE.get()).is_none(), "it is on its way back");
     assert!(state.given_up(get(7), QUEUE.get()).is_none(), "it took nothing");
+}
+
+#[test]
+fn a_get_that_was_meant_for_an_earlier_term_takes_nothing() {
+    let (mut state, _) = leader(&Arc::default(), &[&[(QUEUE, 1), (QUEUE, 1)]]);
+    state.lead(3, BTreeSet::from([2]));
+    state.stop_waiting(3);
+    // The last is of an earlier version.
+    for (consumer, term, ready) in [(5, 1, 2), (6, 3, 1), (7, 0, 0)] {
+        state.get(ConsumerKey { node: 2, consumer }, QUEUE.get(), false, term);
+        assert_eq!(state.count(&[QUEUE.get()]).unwrap()[0].ready, ready, "term {term}");
+    }
 }
 
 #[test]
@@ -537,7 +549,7 @@ fn a_consumer_has_a_queue_for_itself_that_an_earlier_one_of_its_node_had() {
 #[test]
 fn a_leader_looks_for_spare_room_only_where_much_was_settled() {
     let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1); 60]]);
-    assert!((1..=60).all(|consumer| state.get(ConsumerKey { node: 2, consumer }, QUEUE.get(), false).is_some()));
+    assert!((1..=60).all(|consumer| state.get(ConsumerKey { node: 2, consumer }, QUEUE.get(), false, 1).is_some()));
     apply(&mut state, 2, |commands| commands.accept(QUEUE, &[1]));
     assert!(state.lead.as_ref().unwrap().roomy.is_empty());
     apply(&mut state, 3, |commands| commands.accept(QUEUE, &(2..60).collect::<Vec<u64>>()));
