@@ -65,7 +65,12 @@ impl Default for Leaders {
 impl Leaders {
     /// The leader of a shard, as last heard.
     pub(super) fn of(&self, shard: u32) -> Option<NodeId> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).map(|(_, node)| *node)
+        self.last_of(shard).map(|(_, node)| node)
+    }
+
+    /// The same, behind its term.
+    pub(super) fn last_of(&self, shard: u32) -> Option<(u64, NodeId)> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied()
     }
 
     /// The term of that leader.

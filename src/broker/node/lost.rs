@@ -256,7 +256,7 @@ impl Inner {
     /// was never heard here. That is only a reason to ask all nodes what they have.
     fn has_lost_its_leader(&self, shard: u32) -> bool {
         let Some(leader) = self.leaders.of(shard) else { return true };
-        // Its word alone is not enough: it may run on an old copy of its volume, while the right one has the shard.
+        // Not where it only waits for an election: to ask holds up the upkeep while a node is away.
         let has_moved_on = !self.leaders.still_leads(leader, shard)
             && self.shard_record(shard).is_some_and(|record| !record.placed_on.contains(&leader));
         leader != self.id() && (self.links.peer(leader).is_none() || has_moved_on)
@@ -280,11 +280,19 @@ impl Inner {
         self.all_have_nothing(shard).await
     }
 
-    /// Whether every node says that it has nothing of a shard; `None` where one does not answer.
+    /// Whether every node says that it has nothing of a shard, and its last known leader, where that is one of them, that it has
+    /// let go of it since: else it runs on an old copy of its volume, and the right one has the shard. `None` where one does not
+    /// answer.
     async fn all_have_nothing(&self, shard: u32) -> Option<bool> {
         let nodes = self.nodes().ok()?;
-        let said: Option<Vec<Remains>> = self.remains_on_all(&nodes, shard).await.into_values().collect();
-        Some(said?.iter().all(|remains| !remains.there))
+        let mut have_nothing = true;
+        for (node, remains) in self.remains_on_all(&nodes, shard).await {
+            let Remains { there, had, .. } = remains?;
+            let has_led_since =
+                self.leaders.last_of(shard).is_some_and(|(term, leader)| leader == node && term > had.0);
+            have_nothing &= !there && !has_led_since;
+        }
+        Some(have_nothing)
     }
 
     /// What a node has of a shard; `None` where it does not answer.

@@ -122,6 +122,15 @@ async fn a_node_has_nothing_of_a_shard_that_it_let_go_of_and_opens_again_by_an_o
     assert_eq!(node.is_nowhere(shard).await, Some(true));
 }
 
+/// As one says that runs on an old copy of its volume.
+#[tokio::test]
+async fn a_shard_is_not_lost_whose_last_leader_has_nothing_of_it_and_has_not_let_go_of_it_since() {
+    let (node, shard, (term, _)) = having_let_go().await;
+    lead_catalogue(&node).await;
+    node.on_leads(1, vec![(shard, term + 1)], None, true, 0);
+    assert_eq!(node.is_nowhere(shard).await, Some(false));
+}
+
 #[tokio::test]
 async fn a_shard_is_not_lost_that_comes_to_a_node_after_that_one_has_answered() {
     let (node, queue, _) = leader().await;
