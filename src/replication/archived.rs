@@ -153,8 +153,12 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     ///
-    /// The disk failed, or the replica has stopped.
+    /// The disk failed, the replica has stopped, or it has no entry yet.
     pub async fn base(&self) -> io::Result<Base> {
+        // Openraft tells of no state that is after no entry: it would be waited for in vain.
+        if self.refilled_to() == 0 {
+            return Err(io::Error::other("the replica has no entry, and so no state"));
+        }
         let wanted = self.applied();
         let mut metrics = self.raft().metrics();
         loop {

@@ -224,7 +224,8 @@ impl Inner {
                 }
             }
         }
-        if let Some(then) = &source.digest {
+        // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
+        if let Some(then) = source.digest.as_ref().filter(|_| group.refilled_to() > 0) {
             let (shard, (index, now)) = (group.id(), digest(group).await?);
             if StateDigest::differ(then, &now) {
                 leave_out(RestoreError::Different { shard, index, now, then: then.clone() })?;

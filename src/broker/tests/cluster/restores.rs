@@ -150,6 +150,31 @@ async fn a_cluster_that_is_restored_without_its_last_bases_begins_with_those_bef
     .await;
 }
 
+/// That a cluster comes to serve with an empty shard 1, of which the archive has no log and only a damaged base.
+async fn does_without_a_shard(brokers: usize, target: RestoreTarget) {
+    let store = Store::with_nightly().await;
+    let archive = &store.archive;
+    let base = archive.name_of_base(1, &store.base_in("nightly").await.id);
+    std::fs::write(store.file(&base), "damaged").unwrap();
+    for first in archive.log_from(1, 0).await.unwrap() {
+        archive.remove_log(1, first).await.unwrap();
+    }
+    let cluster = restoring(brokers, archive, target, true).await;
+    let missing = missing_in(&cluster).await;
+    assert!(missing.contains(&base) && missing.contains("all of the log of shard 1 from entry 0 on"), "{missing}");
+    cluster.all_serve().await;
+    cluster.all_healthy().await;
+    let mut client = cluster.client(0).await;
+    super::backups::publish(&mut client, 30..60).await;
+    assert_eq!(content(&cluster, "a", 10).await, of_queue(30..60, 0));
+    assert_eq!(content(&cluster, "b", 20).await, of_queue(0..60, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_restored_without_a_shard_of_which_nothing_can_be_taken() {
+    in_time(does_without_a_shard(3, RestoreTarget::Backup("nightly".into()))).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluster_that_is_archived_itself() {
     in_time(async {

@@ -4,14 +4,16 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
 use ferrymq_replication::{Committed, Group, LogEntry, Store};
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use super::{
-    Wire, in_time,
+    Cluster, Wire, in_time,
     memory::{Memory, words_of},
     open_with,
 };
@@ -102,6 +104,31 @@ async fn entries_stay_whole_until_they_are_archived_and_a_replica_is_made_of_the
         assert!(group.refill(log[0].clone()).await.is_err(), "it is led already");
         say(&group, "more").await;
         assert_eq!(words_of(&group).unwrap().len(), 5);
+    })
+    .await;
+}
+
+/// As where all that an archive has of a shard is left out.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_was_filled_with_nothing_has_no_base_and_begins_empty() {
+    in_time(async {
+        let cluster = Cluster { wire: Arc::default(), directory: TempDir::new().unwrap() };
+        for node in 1..=3 {
+            cluster.start(node).await;
+        }
+        let first = cluster.group(1);
+        first.resume_refill().await.unwrap();
+        first.abandon_base().await.unwrap();
+        let base = timeout(Duration::from_secs(10), first.base()).await;
+        assert!(matches!(base, Ok(Err(_))), "it is not waited for");
+        first.refilled(BTreeSet::from([1])).await.unwrap();
+        drop(first);
+        cluster.say("a").await;
+        cluster.stop(1).await;
+        cluster.start(1).await;
+        cluster.reconfigure(&BTreeSet::from([1, 2, 3])).await;
+        cluster.say("b").await;
+        cluster.all_have(&["a", "b"]).await;
     })
     .await;
 }
