@@ -27,6 +27,19 @@ pub enum SourceError {
         /// Why none does.
         reason: String,
     },
+    /// What says what a base is cannot be read, and neither another base nor the log does in its place.
+    #[error(
+        "object {name} is damaged or missing, and shard {group} has no other base that serves for this; put it back, restore \
+         from a backup that has another one, or do without what is missing (allowPartial)"
+    )]
+    LostBase {
+        /// The shard; 0 is the catalogue.
+        group: u32,
+        /// The object.
+        name: String,
+        /// The last base that would serve with the log that was written while it was made.
+        instead: Option<String>,
+    },
     /// No base has the log that was written while it was made, and the log before them is not there.
     #[error(
         "the archive of shard {group} lacks what was written while its base {base} was made; restore from an earlier archive \

@@ -30,48 +30,65 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
         let (id, _) = lost.filter(|(_, index)| runs_out && *index >= next)?;
         Some(id.clone())
     };
+    // Where nothing serves: the last lost base that might, and the last one that would with its log.
+    let (mut might_serve, mut unfinished): (Option<&String>, Option<&String>) = (None, None);
     for id in bases.iter().rev() {
         let base = match read_to_restore(|| archive.base(group, id)).await {
             // The one before it serves as well, where the log goes as far.
             Err(error) if error.is_lost() => {
                 lost = lost.or_else(|| Some((id, Base::index_in(id).parse().ok()?)));
+                might_serve = might_serve.or(Some(id));
                 continue;
             }
             base => base?,
         };
-        if base.is_whole(ends) && serves(&base, upto) {
+        if !serves(&base, upto) {
+            // Those behind it are later still.
+            might_serve = None;
+        } else if base.is_whole(ends) {
             let missed = missed(lost.filter(|_| gap.is_none()), log_ends.max(base.index.saturating_add(1)));
             let source = ShardSource { group, base: missed.or_else(|| Some(id.clone())), upto, digest: None };
             return with_end(archive, &firsts, log_ends, gap, source).await.map(Some);
+        } else {
+            unfinished = unfinished.or(Some(id));
         }
         (gap, ends) = base.gap.map_or((gap, ends), |gap| (Some(gap), gap.from));
     }
-    match (firsts.first(), upto) {
-        (Some(0), _) => {
+    match (firsts.first(), might_serve, upto) {
+        (Some(0), ..) => {
             let base = missed(lost.filter(|_| gap.is_none()), log_ends);
             with_end(archive, &firsts, log_ends, gap, ShardSource { group, base, upto, digest: None }).await.map(Some)
         }
-        (None, _) if bases.is_empty() => Ok(None),
+        (None, ..) if bases.is_empty() => Ok(None),
+        // No source begins with it: once it is put back, it may turn out to be of a later time.
+        (_, Some(id), _) => {
+            Err(SourceError::LostBase { group, name: archive.name_of_base(group, id), instead: unfinished.cloned() })
+        }
         // It had nothing then, or what it had is not kept any more: whoever asks for a time is not to get less than there was.
-        (_, Upto::Time(_)) => Err(SourceError::NoBase { group, reason: "it begins after that time".to_owned() }),
-        _ => Err(match bases.last().filter(|_| lost.is_none()) {
+        (_, None, Upto::Time(_)) => Err(SourceError::NoBase { group, reason: "it begins after that time".to_owned() }),
+        _ => Err(match unfinished {
             Some(base) => SourceError::Unfinished { group, base: base.clone() },
             None => SourceError::NoBase { group, reason: "its log does not go on behind any".to_owned() },
         }),
     }
 }
 
-/// What was found of a shard; or, where something may be left out, a base that lacks its log, or what is before a gap that no base
-/// ends. That is added to `missing`.
+/// What was found of a shard; or, where something may be left out, a base that lacks its log, what there is without one that is
+/// lost, or what is before a gap that no base ends. That is added to `missing`.
 pub(super) fn or_unfinished(
     found: Result<Option<ShardSource>, SourceError>,
+    upto: Upto,
     allow_partial: bool,
     missing: &mut Vec<String>,
 ) -> Result<Option<ShardSource>, SourceError> {
     match &found {
         Err(error @ SourceError::Unfinished { group, base }) if allow_partial => {
             missing.push(error.to_string());
-            Ok(Some(ShardSource { group: *group, base: Some(base.clone()), upto: Upto::Latest, digest: None }))
+            Ok(Some(ShardSource { group: *group, base: Some(base.clone()), upto, digest: None }))
+        }
+        Err(error @ SourceError::LostBase { group, instead, .. }) if allow_partial => {
+            missing.push(error.to_string());
+            Ok(Some(ShardSource { group: *group, base: instead.clone(), upto, digest: None }))
         }
         Err(error @ SourceError::OpenGap { group, base, last }) if allow_partial => {
             missing.push(error.to_string());

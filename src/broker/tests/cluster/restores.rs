@@ -176,6 +176,11 @@ async fn a_backup_is_restored_without_a_shard_of_which_nothing_can_be_taken() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_moment_is_restored_without_a_shard_of_which_nothing_can_be_taken() {
+    in_time(does_without_a_shard(1, RestoreTarget::Latest)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluster_that_is_archived_itself() {
     in_time(async {
         let store = Store::new();
