@@ -92,6 +92,12 @@ impl Place {
             break;
         }
         let mut parts = archive.log_from(id, place.next).await?;
+        // That of a backup which began before anything was archived. Where the log before it is gone, the archive begins with it.
+        if let Some(base) = last_base.as_ref().filter(|_| place.next == 0 && parts.is_empty())
+            && (group.held_from() > 0 || group.committed(0, 1).await?.first > 0)
+        {
+            place.go_on_at(base.index + 1, base.term);
+        }
         let ends_with_base = parts.is_empty() && place.term_before > 0;
         if parts.is_empty() && place.next > 0 && place.term_before == 0 {
             // The log before the base has the term.
@@ -146,7 +152,7 @@ impl Place {
 
     /// Something was archived, whether it can be read or not.
     pub(super) fn has_begun(&self) -> bool {
-        self.next > 0 || self.is_torn || self.lost_base
+        self.next > 0 || self.unbroken_from > 0 || self.is_torn || self.lost_base
     }
 
     /// All before this entry is archived, or not to be; the one before it is of this term.

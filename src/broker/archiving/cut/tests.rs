@@ -80,12 +80,16 @@ async fn group_from_50(directory: &TempDir) -> Arc<Group<Told>> {
     group_from(directory, 50).await
 }
 
-async fn group_from(directory: &TempDir, last: u64) -> Arc<Group<Told>> {
+async fn empty_group(directory: &TempDir) -> Arc<Group<Told>> {
     let options = Options { segment_bytes: 1 << 20, ..Options::default() };
     let store = Store::open(Arc::new(SystemDisk), directory.path().join("data"), options).unwrap();
     store.hold_logs(BTreeMap::new());
     let (transport, machine) = (Arc::new(Nowhere), Arc::new(Mutex::new(Told(Vec::new()))));
-    let group = Group::open(7, 1, Arc::new(store), transport, machine, Timing::default()).await.unwrap();
+    Group::open(7, 1, Arc::new(store), transport, machine, Timing::default()).await.unwrap()
+}
+
+async fn group_from(directory: &TempDir, last: u64) -> Arc<Group<Told>> {
+    let group = empty_group(directory).await;
     group.begin_base().await.unwrap();
     group.base_state((1, last), 0, Bytes::from_static(b"[]"), true).await.unwrap();
     group.refilled(BTreeSet::from([1])).await.unwrap();

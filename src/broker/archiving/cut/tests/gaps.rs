@@ -1,4 +1,4 @@
-//! The base that ends a gap takes long.
+//! That there is a gap is told, though the base that ends it takes long.
 
 use super::*;
 
@@ -39,4 +39,31 @@ async fn a_gap_is_noted_as_soon_as_the_archive_takes_that_and_its_base_does_not_
     assert_eq!(base.gap, Some(note.gap));
     assert_eq!(archive.open_gap(7, base.index + 1).await.unwrap(), None);
     group.stop().await;
+}
+
+/// The backup began before anything was archived, and the shard has got another leader since.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gap_is_told_behind_a_base_of_a_backup_that_is_all_that_is_archived() {
+    for has_log in [false, true] {
+        let directory = TempDir::new().unwrap();
+        let group = empty_group(&directory).await;
+        group.initialize(BTreeSet::from([1])).await.unwrap();
+        timeout(Duration::from_secs(30), group.leadership().wait_for(|now| now.leading)).await.unwrap().unwrap();
+        let (archive, archiver) = archive_in(&directory);
+        let behind = base::Behind { log_from: Some(0), ..Default::default() };
+        let (first, _) = base::write(&archiver.contact, led(&group), behind, |_| ()).await.unwrap();
+        let last = have_applied(&group, Bytes::from_static(b"word")).await;
+        // A log that is there from its beginning is archived from there.
+        let from = if has_log { 0 } else { first.index + 1 };
+        group.hold_from(from).await.unwrap();
+        archiver.step(&group).await;
+        group.hold_from(last + 1).await.unwrap();
+        // It has waited for more long enough.
+        archiver.places().get_mut(&7).unwrap().waits_since = Some(tokio::time::Instant::now() - Duration::from_secs(2));
+        archiver.step(&group).await;
+        let base = archive.base(7, &archive.bases(7).await.unwrap().pop().unwrap()).await.unwrap();
+        assert_eq!(base.gap.map(|gap| gap.from), Some(from), "with its log: {has_log}");
+        assert!(archive.open_gap(7, first.index + 1).await.unwrap().is_some(), "with its log: {has_log}");
+        group.stop().await;
+    }
 }
