@@ -45,6 +45,14 @@ groups:
           summary: "The disk of {{ $labels.namespace }}/{{ $labels.pod }} is full within a day"
           description: "As it fills now. Publishers are held back when it is full."
           runbook_url: RUNBOOK#volumefills
+      - alert: FerryMQScrubbingFoundFault
+        expr: ferrymq_scrub_found == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Data of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $labels.fault }}"
+          description: "Scrubbing has found that, and the broker has not put it right by itself. It serves on, and ends when that place is read. Its log says where it is."
+          runbook_url: RUNBOOK#scrubbing-has-found-a-fault
       - alert: FerryMQBacklogGrows
         expr: |-
           sum by (namespace, messagequeue) (ferrymq_messages_ready)

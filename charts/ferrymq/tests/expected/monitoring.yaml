@@ -1949,6 +1949,18 @@ spec:
       for: 30m
       labels:
         severity: warning
+    - alert: FerryMQScrubbingFoundFault
+      annotations:
+        description: Scrubbing has found that, and the broker has not put it right by
+          itself. It serves on, and ends when that place is read. Its log says where
+          it is.
+        runbook_url: https://runbooks.example/ferrymq#scrubbing-has-found-a-fault
+        summary: Data of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $labels.fault
+          }}
+      expr: ferrymq_scrub_found == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: FerryMQBacklogGrows
       annotations:
         description: '{{ $value }} messages wait, more than twice as many as an hour
