@@ -83,13 +83,24 @@ type Answers = BTreeMap<NodeId, Option<Remains>>;
 /// need the vote of one that has more, and that cannot lead either, or of one that had more when it let go. `said` is what all
 /// nodes of the cluster have.
 fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
-    let lacks_votes = |last: (u64, u64), side: &[NodeId]| {
-        let voters = side.iter().filter_map(|node| said.get(node));
-        let against = voters.clone().filter(|it| it.had > last || (it.last > last && it.is_short(said))).count();
-        against > 0 && !is_majority(voters.count() - against, side.len())
-    };
-    let outvoted = said.iter().filter(|(_, it)| it.sides.iter().any(|side| lacks_votes(it.last, side)));
-    outvoted.map(|(node, _)| *node).collect()
+    // Whether one can lead depends on those that have more, which may have missed a later change: they are judged first.
+    let mut by_last: Vec<(&NodeId, &Remains)> = said.iter().collect();
+    by_last.sort_by_key(|(_, it)| it.last);
+    let mut outvoted: BTreeSet<NodeId> = BTreeSet::new();
+    for (node, Remains { last, sides, .. }) in by_last.into_iter().rev() {
+        let is_against = |voter: &NodeId, it: &Remains| {
+            it.had > *last || (it.last > *last && (it.is_short(said) || outvoted.contains(voter)))
+        };
+        let lacks_votes = |side: &Vec<NodeId>| {
+            let voters = side.iter().filter_map(|voter| said.get_key_value(voter));
+            let against = voters.clone().filter(|(voter, it)| is_against(voter, it)).count();
+            against > 0 && !is_majority(voters.count() - against, side.len())
+        };
+        if sides.iter().any(lacks_votes) {
+            outvoted.insert(*node);
+        }
+    }
+    outvoted
 }
 
 /// What these nodes, which are all of the cluster, have of a shard of which no majority can come back. The word of a mirror is not

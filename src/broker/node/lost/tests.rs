@@ -104,6 +104,18 @@ fn who_was_away_while_a_shard_moved_never_leads_by_the_vote_of_the_last_mirror()
     assert!(among((1, 9), &[4, 6]).is_empty(), "the other one may lead, though it does not know");
 }
 
+#[test]
+fn a_shard_is_lost_though_two_mirrors_come_back_that_missed_different_moves() {
+    let away = |last, side: &[NodeId]| Remains { stuck: false, ..remains(last, [side]) };
+    let mirrors = |of_second| {
+        [(1, away((1, 5), &[1, 2, 3])), (2, away(of_second, &[2, 3, 4])), (3, remains((1, 12), [&[3, 4, 5]]))]
+    };
+    assert!(is_lost(&mirrors((1, 9)), &[6, 7]));
+    assert!(!is_lost(&mirrors((1, 9)), &[4, 7]), "one more of its voters is there");
+    assert!(!is_lost(&mirrors((1, 5)), &[6, 7]), "the first gets the vote of the second");
+    assert!(!is_lost(&mirrors((2, 9)), &[6, 7]), "the second gets the vote of the third");
+}
+
 /// A node that has let go of a shard, and the last entry that it had.
 async fn having_let_go() -> (Arc<Inner>, u32, (u64, u64)) {
     let (node, queue, _) = leader().await;
