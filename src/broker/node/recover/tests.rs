@@ -1,0 +1,124 @@
+use ferrymq_testkit::SimulatedDisk;
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::{
+    catalogue::NodeRecord,
+    identity::Membership,
+    node::{
+        Settings,
+        fixture::{self, node_with, settings},
+    },
+};
+
+fn record(ordinal: u32) -> NodeRecord {
+    NodeRecord { ordinal, uuid: format!("u-{ordinal}"), zone: None, version: String::new(), run: 1, replaced: false }
+}
+
+/// Its data would be set aside.
+#[test]
+fn a_node_that_misses_the_question_for_itself_is_not_taken_for_another_one() {
+    let has_data =
+        || Ok(Some(Reply::Shard { there: true, stuck: true, last: (1, 1), sides: vec![vec![1, 2, 3]], had: (0, 0) }));
+    assert!(matches!(Found::by(Ok(None), has_data()), Found::Unsure));
+    assert!(matches!(Found::by(Err(io::ErrorKind::ConnectionReset.into()), has_data()), Found::Unsure));
+}
+
+#[tokio::test]
+async fn a_node_that_has_not_opened_its_catalogue_yet_is_not_taken_for_one_that_has_nothing() {
+    // The node asks itself, with its port as the ordinal.
+    let settings = Settings { peer_address: "127.0.0.1:{ordinal}".into(), ..settings(&SimulatedDisk::new(1)) };
+    let node = node_with(settings).await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let place = u32::from(listener.local_addr().unwrap().port());
+    node.spawn(link::listen(listener, node.clone()));
+    assert!(matches!(node.look_for(2, place).await, Found::Empty));
+
+    let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+    let (store, timing) = (node.store.clone(), node.settings.timing);
+    let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+    group.initialize(BTreeSet::from([1])).await.unwrap();
+    let mut leadership = group.leadership();
+    leadership.wait_for(|now| now.leading).await.unwrap();
+    assert!(matches!(node.look_for(1, place).await, Found::Opening));
+    assert!(matches!(node.look_for(2, place).await, Found::Opening), "it came in the place of that one");
+}
+
+#[tokio::test]
+async fn a_node_that_was_removed_is_not_told_to_go_on() {
+    let node = fixture::node().await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    fixture::catalogue_of(&node).await;
+    let group = fixture::lead_catalogue(&node).await;
+    let nodes = (0..2).map(record).collect();
+    for command in [
+        Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() },
+        Command::SetDraining { ordinal: 0, draining: true },
+        Command::RemoveNode { ordinal: 0 },
+    ] {
+        group.propose(CatalogueMachine::encode(&command).unwrap()).await.unwrap().applied().await.unwrap();
+    }
+    let told = node.recover(false).await;
+    assert!(matches!(&told, Err(PlacementRefusal::Refused(why)) if why.contains("was removed")), "{told:?}");
+    assert!(node.identity().next.is_none());
+}
+
+#[test]
+fn a_cluster_that_went_on_is_later_than_before_and_none_that_went_on_by_itself_is_the_same() {
+    let called = |cluster_id: &str| Membership { cluster_id: cluster_id.to_owned(), node: 1, peers: Vec::new() };
+    let before = called("c");
+    let [one, another] = ["u-1", "u-2"].map(|uuid| called(&before.goes_on_as(uuid)));
+    let again = called(&one.goes_on_as("u-2"));
+    assert!(one.is_later_than("c") && again.is_later_than(&one.cluster_id) && !before.is_later_than(&one.cluster_id));
+    assert!(one != another && !one.is_later_than(&another.cluster_id) && !another.is_later_than(&one.cluster_id));
+    assert!([&before, &one, &again].iter().all(|it| it.formed_as() == "c"));
+    assert_eq!(called("a#b").formed_as(), "a#b");
+}
+
+#[test]
+fn it_is_said_which_queues_lack_something_and_which_have_all() {
+    let mut catalogue = Catalogue::default();
+    let (cluster_id, nodes) = ("c".to_owned(), (0..3).map(record).collect());
+    catalogue.apply(Command::Form { cluster_id, default_mirrors: 3, nodes, users: Vec::new() });
+    for (name, mirrors) in [("three", 3), ("two", 2), ("one", 1)] {
+        // The first shard for so many is on the first nodes.
+        let (virtual_host, name) = ("/".to_owned(), name.to_owned());
+        let mirrors = Some(mirrors);
+        let (durable, auto_delete, exclusive) = (true, false, None);
+        catalogue.apply(Command::DeclareQueue { virtual_host, name, durable, auto_delete, exclusive, mirrors });
+    }
+    let shards = ["three", "two", "one"].map(|name| catalogue.queue("/", name).unwrap().shard);
+    let among = |voters: &[NodeId]| Remains {
+        there: true,
+        stuck: false,
+        last: (1, 9),
+        sides: vec![voters.to_vec()],
+        had: (0, 0),
+    };
+    let as_placed = |catalogue: &Catalogue, left: &[NodeId]| {
+        let mut mirrors = Mirrors::new();
+        for (shard, record) in &catalogue.records.shards {
+            let voters: Vec<NodeId> = record.placed_on.iter().copied().collect();
+            let there = left.iter().filter(|node| voters.contains(node));
+            mirrors.insert(*shard, there.map(|node| (*node, among(&voters))).collect());
+        }
+        lacking(catalogue, &left.iter().copied().collect(), &mirrors)
+    };
+    let first = as_placed(&catalogue, &[1]);
+    assert!(matches!(&first[..], [less] if less.starts_with("queues 'three' lose what only")), "{first:?}");
+    let last = as_placed(&catalogue, &[3]);
+    assert!(last[0].starts_with("queues 'one', 'two' lose all") && last[1].starts_with("queues 'three'"), "{last:?}");
+    assert!(as_placed(&catalogue, &[1, 2]).is_empty());
+
+    // One is not open, one is being filled here, and one has its place here and has not come yet.
+    let has = [Remains { there: true, ..Remains::default() }, among(&[2, 3]), Remains::default()];
+    let mirrors: Mirrors = shards.into_iter().zip(has.map(|remains| BTreeMap::from([(1, remains)]))).collect();
+    let moved = lacking(&catalogue, &BTreeSet::from([1]), &mirrors);
+    assert!(moved[0].starts_with("queues 'one' lose all"), "{moved:?}");
+    assert!(moved[1].starts_with("queues 'three', 'two' lose what only"), "{moved:?}");
+
+    catalogue.apply(Command::ShardGivenUp { shard: shards[1], left_on: 2 });
+    let unmade = as_placed(&catalogue, &[1]);
+    assert!(unmade.iter().any(|told| told.starts_with("queues 'two' may lose all")), "{unmade:?}");
+}
