@@ -68,6 +68,8 @@ pub(crate) enum Call {
     NoteConsumer { shard: u32, queue: u64 },
     /// Have you scrubbed all of your data, and know of nothing wrong with it? An earlier version refuses that.
     IsSound,
+    /// Were you removed from the cluster, by all of your catalogue's log, committed or not? An earlier version refuses that.
+    WasRemoved,
 }
 
 impl Call {
@@ -163,6 +165,8 @@ pub(crate) enum Reply {
     },
     /// Whether all was scrubbed, and nothing is known to be wrong.
     Sound(bool),
+    /// Whether the one who was asked was removed from the cluster.
+    Removed(bool),
 }
 
 /// A consumer, as it is attached.

@@ -241,6 +241,7 @@ impl Inner {
                 Reply::Shard { there, stuck, last, sides, had }
             }
             Call::WhatBecame { cluster_id, node, uuid } => self.what_became(&cluster_id, node, &uuid),
+            Call::WasRemoved => Reply::Removed(self.was_removed().await.map_err(|error| error.to_string())?),
             Call::HasSession { run, session } => Reply::Session { open: self.has_session(run, session) },
             Call::Linked => {
                 Reply::Linked { nodes: self.linked_to_lead(), in_reserve: self.willingness.is_in_reserve() }

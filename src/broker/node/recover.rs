@@ -63,6 +63,8 @@ enum Found {
     Itself((u64, u64)),
     /// Another one of the cluster, with data, and the last entry of its catalogue's log: it came later, or was there before.
     Stranger((u64, u64)),
+    /// One that has more of the catalogue than this node, and was removed by that: the cluster cannot go on with it.
+    Removed,
     /// One that is empty.
     Empty,
     /// One that has data, and does not know yet how much: it starts.
@@ -125,6 +127,14 @@ fn is_opening(reply: &Reply) -> bool {
     Remains::told_in(reply).is_some_and(|remains| remains.is_closed())
 }
 
+/// What becomes of a node that was removed, and has more of the catalogue.
+fn passed_over(ordinal: u32) -> String {
+    format!(
+        "broker {ordinal} was removed, and the cluster cannot go on with it: what only it has of the catalogue is lost. Where \
+         it runs on, its data is set aside, and it comes in as a new one"
+    )
+}
+
 /// What was decided, as the catalogue is told.
 fn decided(Next { cluster_id, with }: Next) -> Command {
     Command::GoOnWith { cluster_id, nodes: with }
@@ -152,7 +162,8 @@ impl Inner {
         if own.replaced {
             return Err(refused(
                 "this broker was removed from its cluster, which cannot go on with it; ask another one that has data. Where \
-                 there is none, bring the volumes of the others back, restore the cluster from a backup, or make it anew",
+                 that one sends you here, stop this broker or delete its volume, and ask there again. Where there is none, \
+                 bring the volumes of the others back, restore the cluster from a backup, or make it anew",
             ));
         }
         if known.is_restoring() {
@@ -189,9 +200,13 @@ impl Inner {
     ) -> Result<(BTreeSet<NodeId>, Vec<String>), PlacementRefusal> {
         let own = self.id();
         let others = nodes.iter().filter(|(node, _)| **node != own);
-        let others =
-            others.map(|(node, ordinal)| async move { (*node, *ordinal, self.look_for(*node, *ordinal).await) });
         let own_last = group.last_entry();
+        let others = others.map(|(node, ordinal)| async move {
+            let found = self.look_for(*node, *ordinal).await;
+            let has_more = matches!(found, Found::Itself(last) | Found::Stranger(last) if last > own_last);
+            let is_removed = has_more && self.is_removed_at(*ordinal).await;
+            (*node, *ordinal, if is_removed { Found::Removed } else { found })
+        });
         let (others, became, added) =
             tokio::join!(join_all(others), self.ask_others(), self.added_since(nodes, own_last));
         let refused = |reason: String| Err(PlacementRefusal::Refused(reason));
@@ -207,12 +222,15 @@ impl Inner {
                     .to_owned(),
             ));
         }
-        if let Some(ordinal) = added {
-            return refused(format!(
-                "broker {ordinal} was added since this one was there last, and may have more; ask that one"
-            ));
-        }
         let mut told = Vec::new();
+        for ordinal in added {
+            if !self.is_removed_at(ordinal).await {
+                return refused(format!(
+                    "broker {ordinal} was added since this one was there last, and may have more; ask that one"
+                ));
+            }
+            told.push(passed_over(ordinal));
+        }
         for (_, ordinal, found) in others {
             told.push(match found {
                 Found::Itself(last) if last > own_last => {
@@ -249,6 +267,7 @@ impl Inner {
                     "broker {ordinal} has another volume than it had last, with no more of the catalogue than this one has: \
                      its data is set aside, and it comes in as a new one"
                 ),
+                Found::Removed => passed_over(ordinal),
                 Found::Empty => format!("broker {ordinal} has lost its data, and comes in as a new one"),
                 Found::Nobody => format!(
                     "broker {ordinal} does not answer, and is not waited for: bring it back first if its volume is there \
@@ -259,8 +278,8 @@ impl Inner {
         Ok((left, told))
     }
 
-    /// An ordinal that none of these nodes has, and at which one answers that may have more of the catalogue than up to this entry.
-    async fn added_since(&self, nodes: &BTreeMap<NodeId, u32>, own_last: (u64, u64)) -> Option<u32> {
+    /// The ordinals that none of these nodes has, and at which one answers that may have more of the catalogue than up to this entry.
+    async fn added_since(&self, nodes: &BTreeMap<NodeId, u32>, own_last: (u64, u64)) -> Vec<u32> {
         let (hello, call) = (self.hello(), Call::HasShard { shard: CATALOGUE_GROUP });
         let (mut unknown, mut asked) = (Vec::new(), Vec::new());
         for ordinal in 0..ORDINALS_ASKED {
@@ -272,7 +291,22 @@ impl Inner {
         let replies = join_all(asked).await;
         let has_more =
             |reply: &Reply| is_opening(reply) || matches!(reply, Reply::Shard { last, .. } if *last > own_last);
-        unknown.into_iter().zip(replies).find_map(|(ordinal, reply)| has_more(&reply?).then_some(ordinal))
+        unknown.into_iter().zip(replies).filter_map(|(ordinal, reply)| has_more(&reply?).then_some(ordinal)).collect()
+    }
+
+    /// Whether whoever is at a node's place says that it was removed. A question of its own, as the answer may take long: one
+    /// that is late in saying what it has would be taken for gone.
+    async fn is_removed_at(&self, ordinal: u32) -> bool {
+        let (hello, call) = (self.hello(), Call::WasRemoved);
+        let reply = self.ask_at(ordinal, &hello, &call).await;
+        matches!(reply, Some(Reply::Removed(true)))
+    }
+
+    /// Whether this node refuses to go on with its cluster, as it was removed by all that is in its log.
+    pub(super) async fn was_removed(&self) -> io::Result<bool> {
+        let Some(open) = self.catalogue.get() else { return Ok(false) };
+        let known = open.group.with_all(CatalogueMachine::new().0).await?.catalogue;
+        Ok(known.records.nodes.get(&self.id()).is_some_and(|own| own.replaced))
     }
 
     /// Asks these nodes what they have of these shards.

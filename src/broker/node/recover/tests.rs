@@ -64,6 +64,43 @@ async fn a_node_that_was_removed_is_not_told_to_go_on() {
     assert!(node.identity().next.is_none());
 }
 
+/// That one cannot be asked instead.
+#[tokio::test]
+async fn a_node_that_is_behind_passes_over_one_that_has_more_only_where_that_was_removed() {
+    let ahead = fixture::node().await;
+    ahead.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    fixture::catalogue_of(&ahead).await;
+    let led = fixture::lead_catalogue(&ahead).await;
+    let nodes = (0..2).map(record).collect();
+    for command in [
+        Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() },
+        Command::SetDraining { ordinal: 0, draining: true },
+    ] {
+        led.propose(CatalogueMachine::encode(&command).unwrap()).await.unwrap().applied().await.unwrap();
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // It answers at every ordinal: at its own, and at those that the other one does not know.
+    let peer_address = listener.local_addr().unwrap().to_string();
+    ahead.spawn(link::listen(listener, ahead.clone()));
+
+    let behind = node_with(Settings { ordinal: 1, peer_address, ..settings(&SimulatedDisk::new(2)) }).await;
+    behind.set_membership(Membership { cluster_id: "test".into(), node: 2, peers: Vec::new() }).await.unwrap();
+    let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+    let (store, timing) = (behind.store.clone(), behind.settings.timing);
+    let group = Group::open(CATALOGUE_GROUP, 2, store, behind.backstage(), machine, timing).await.unwrap();
+    group.initialize(BTreeSet::from([1, 2, 3, 4])).await.unwrap();
+    fixture::until(|| !group.view().sides.is_empty()).await;
+    let nodes = BTreeMap::from([(1, 0), (2, 1)]);
+    let told = behind.who_is_left(&nodes, &group).await;
+    assert!(matches!(&told, Err(PlacementRefusal::Refused(why)) if why.ends_with("ask that one")), "{told:?}");
+
+    let removal = CatalogueMachine::encode(&Command::RemoveNode { ordinal: 0 }).unwrap();
+    led.propose(removal).await.unwrap().applied().await.unwrap();
+    let (left, told) = behind.who_is_left(&nodes, &group).await.unwrap();
+    assert_eq!(left, BTreeSet::from([2]));
+    assert!(told.contains(&passed_over(0)) && told.contains(&passed_over(2)), "{told:?}");
+}
+
 #[test]
 fn a_cluster_that_went_on_is_later_than_before_and_none_that_went_on_by_itself_is_the_same() {
     let called = |cluster_id: &str| Membership { cluster_id: cluster_id.to_owned(), node: 1, peers: Vec::new() };
