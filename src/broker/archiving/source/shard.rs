@@ -277,9 +277,11 @@ mod tests {
         assert_eq!(end_of(&archive, Upto::Time(20)).await, Upto::Time(20));
         assert_eq!(end_of(&archive, Upto::Time(50)).await, Upto::Index(1));
         let mut missing = Vec::new();
-        let error = or_unfinished(source(&archive, 7, Upto::Time(51)).await, false, &mut missing).unwrap_err();
+        let error =
+            or_unfinished(source(&archive, 7, Upto::Time(51)).await, Upto::Time(51), false, &mut missing).unwrap_err();
         assert!(error.to_string().contains("has a gap at that time"), "{error}");
-        let partial = or_unfinished(source(&archive, 7, Upto::Time(51)).await, true, &mut missing).unwrap();
+        let partial =
+            or_unfinished(source(&archive, 7, Upto::Time(51)).await, Upto::Time(51), true, &mut missing).unwrap();
         assert_eq!(partial, Some(latest));
         assert_eq!(missing, [error.to_string()]);
 
