@@ -107,12 +107,15 @@ async fn with_end(
     source: ShardSource,
 ) -> Result<ShardSource, SourceError> {
     let group = source.group;
+    let index = source.base.as_deref().and_then(|id| Base::index_in(id).parse::<u64>().ok());
+    let behind_base = index.map_or(0, |index| index.saturating_add(1));
     if let Some(gap) = gap {
+        // A backup's base may lie in it, also where it begins with the log.
+        let gap = Gap { from: gap.from.max(behind_base), ..gap };
         let upto = before_gap(archive, group, firsts, gap, source.upto).await?;
         return Ok(ShardSource { upto, ..source });
     }
-    let index = source.base.as_deref().and_then(|id| Base::index_in(id).parse::<u64>().ok());
-    let next = index.map_or(log_ends, |index| log_ends.max(index.saturating_add(1)));
+    let next = log_ends.max(behind_base);
     // The last part is lost: whoever replays it names it.
     if firsts.last().is_some_and(|first| *first >= next) {
         return Ok(source);
@@ -266,6 +269,17 @@ mod tests {
 
     async fn end_of(archive: &Archive, upto: Upto) -> Upto {
         source(archive, 7, upto).await.unwrap().unwrap().upto
+    }
+
+    #[tokio::test]
+    async fn a_base_in_a_gap_from_the_first_entry_on_is_not_taken_for_the_last_moment() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        archive.put_base(&Base { log_from: 0, ..base_at(4) }).await.unwrap();
+        // The log that makes it whole is not there.
+        let gap = Some(Gap { from: 0, complete_until: 0 });
+        archive.put_base(&Base { complete_from: 12, gap, ..base_at(9) }).await.unwrap();
+        assert_eq!(end_of(&archive, Upto::Latest).await, Upto::Index(4));
     }
 
     #[tokio::test]
