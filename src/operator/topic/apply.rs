@@ -136,19 +136,19 @@ pub(crate) async fn remove(
     }
 }
 
-/// Tells the brokers of an edit that took a queue out of a topic that is to be given up: nobody would unbind that queue later.
+/// Tells the brokers of an edit that they have not heard, of a topic that is to be given up: nobody would later. A queue that was
+/// taken out would stay bound, and partitions be trimmed by the retention of before.
 ///
-/// All of the edit, or nothing: what the queue got may be meant for another one now, and would go nowhere.
+/// All of the edit, or nothing: what such a queue got may be meant for another one now, and would go nowhere.
 async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, context: &Context) {
     let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return };
-    let is_wanted = |name: &str| topic.queues.iter().any(|queue| queue.name == name);
     let told = &view.declaration;
-    if told.owner.uid != topic.uid || told.queues.iter().all(|queue| is_wanted(&queue.name)) {
+    if told.owner.uid != topic.uid || *told == declaration(&topic) {
         return;
     }
     let outcome = carry_out(resource, &topic, observed, next(&topic, observed), context).await;
     if !matches!(outcome, Plan::Settled { .. }) {
-        tracing::warn!(topic = %topic.name, ?outcome, "queues that were taken out of a retained topic may stay bound");
+        tracing::warn!(topic = %topic.name, ?outcome, "a retained topic may stay as it was before its last edit");
     }
 }
 
@@ -156,7 +156,9 @@ async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, c
 mod tests {
     use std::{net::TcpListener, sync::Mutex, time::Duration};
 
-    use ferrymq_admin_api::{Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration};
+    use ferrymq_admin_api::{
+        Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration, TopicView,
+    };
 
     use super::*;
     use crate::{
@@ -206,16 +208,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_topic_that_is_retained_is_first_told_the_edit_that_took_a_queue_out() {
-        let spec = |queues: &str| format!("{{cluster: orders, queues: {queues}, deletionPolicy: Retain}}");
-        let own = topic_view(&topic(&spec("[{name: old}]")));
+    async fn a_topic_that_is_retained_is_first_told_its_last_edit() {
+        let spec = |edit: &str| format!("{{cluster: orders, partitions: 1, {edit}, deletionPolicy: Retain}}");
+        let before = "queues: [{name: old}], retention: {age: 1h}";
+        let own = topic_view(&topic(&spec(before)));
         let mut anothers = own.clone();
         anothers.declaration.owner.uid = "of a resource that is no more".to_owned();
-        for (view, queues, is_told) in [
-            (own.clone(), "[{name: new}]", true),
-            (own.clone(), "[]", true),
-            (own, "[{name: old}, {name: new}]", false),
-            (anothers, "[{name: new}]", false),
+        for (view, edit, is_told) in [
+            (own.clone(), "queues: [{name: old}], retention: {age: 30d}", true),
+            (own.clone(), "queues: [{name: old}]", true),
+            (own.clone(), "queues: [{name: new}], retention: {age: 1h}", true),
+            (own.clone(), "queues: [], retention: {age: 1h}", true),
+            (own.clone(), "queues: [{name: old}, {name: new}], retention: {age: 1h}", true),
+            (own.clone(), before, false),
+            // What a client has deleted is not made again for a resource that goes.
+            (TopicView { in_sync: false, ..own }, before, false),
+            (anothers, "queues: [{name: new}]", false),
         ] {
             let calls = Arc::new(Mutex::new(Vec::new()));
             let heard = Arc::clone(&calls);
@@ -235,11 +243,11 @@ mod tests {
             let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
             let link = Some(Link { client, view: Some(Arc::new(view)) });
             let observed = Observed { cluster: formed(), link, ..Observed::default() };
-            let named = topic(&spec("[]"));
-            let resource = topic_resource(&spec(queues));
+            let named = topic("{cluster: orders, deletionPolicy: Retain}");
+            let resource = topic_resource(&spec(edit));
             assert_eq!(remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap(), None);
-            let expected = if is_told { vec![Some(declaration(&topic(&spec(queues)))), None] } else { vec![None] };
-            assert_eq!(*calls.lock().unwrap(), expected, "{queues}");
+            let expected = if is_told { vec![Some(declaration(&topic(&spec(edit)))), None] } else { vec![None] };
+            assert_eq!(*calls.lock().unwrap(), expected, "{edit}");
         }
     }
 }
