@@ -5,6 +5,7 @@ mod api_server;
 mod late_watches;
 mod neighbours;
 mod partings;
+mod retained;
 mod secrets;
 mod told;
 mod verifications;

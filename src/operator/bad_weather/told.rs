@@ -32,7 +32,7 @@ use crate::{
 
 /// The operator at work on a cluster with one broker that runs; that is silent where it has no answer, and refuses where
 /// its answer is an error. Unless its answer says otherwise, it starts, and is of that cluster.
-async fn with_broker(
+pub(super) async fn with_broker(
     server: &Arc<ApiServer>,
     answer: impl Fn(&InMemoryCall) -> Option<Value> + Send + Sync + 'static,
     story: impl Future<Output = ()>,

@@ -143,6 +143,11 @@ async fn remove_user(user: &CheckedUser, observed: &Observed, link: &UserLink, d
     link.client.remove_user(&removal(user, &user.uid, delete)).await
 }
 
+/// What is said of a resource that has to stay for now.
+pub(crate) fn deletion_waits(why: &str) -> Plan {
+    Plan::ClusterNotReady(format!("the deletion waits: {why}"))
+}
+
 /// Does with a user as its deletion policy says. Gives why the resource has to stay for now, or nothing where it may go.
 pub(crate) async fn remove(
     resource: &User,
@@ -152,7 +157,7 @@ pub(crate) async fn remove(
 ) -> Option<Plan> {
     let delete = user.deletion_policy == UserDeletionPolicy::Delete;
     // One that stays as well: as long as it is in the name of a resource that is gone, it is taken for one that was to go.
-    let waits = |why: &str| Some(Plan::ClusterNotReady(format!("the deletion waits: {why}")));
+    let waits = |why: &str| Some(deletion_waits(why));
     match observed.cluster.parting(&user.cluster) {
         _ if observed.namespace_going => return None,
         Parting::Free => return None,

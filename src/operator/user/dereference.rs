@@ -72,8 +72,18 @@ pub(crate) async fn read(user: &CheckedUser, context: &Context) -> Result<Observ
             user.cluster
         );
     }
-    observed.binding = secret(&user.namespace, &names::user_secret(&user.cluster, &user.resource), context).await?;
+    read_password(user, context, &mut observed).await?;
     observed.authorities = authorities(user, observed.checked.as_ref(), context).await?;
+    Ok(observed)
+}
+
+/// Adds the Secret for the user's clients, and its password.
+pub(crate) async fn read_password(
+    user: &CheckedUser,
+    context: &Context,
+    observed: &mut Observed,
+) -> Result<(), ReconcileError> {
+    observed.binding = secret(&user.namespace, &names::user_secret(&user.cluster, &user.resource), context).await?;
     observed.password = match &user.password {
         Some(source) => {
             let secret = secret(&user.namespace, &source.name, context).await?;
@@ -81,7 +91,7 @@ pub(crate) async fn read(user: &CheckedUser, context: &Context) -> Result<Observ
         }
         None => observed.binding.as_ref().and_then(made_password).map(Ok),
     };
-    Ok(observed)
+    Ok(())
 }
 
 /// What has to be known before a user goes.

@@ -14,7 +14,7 @@ pub(crate) use orphans::{NextLooks, remove_orphans};
 
 use std::{sync::Arc, time::Duration};
 
-use ferrymq_api::{CheckedUser, User};
+use ferrymq_api::{CheckedUser, User, UserDeletionPolicy};
 use kube::runtime::controller::Action;
 
 use crate::{
@@ -96,9 +96,7 @@ async fn bind(
 /// password: one that has leaked cannot wait.
 async fn follow_password(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
     let rest = Step::Done(Action::requeue(SLOW));
-    let mut named = resource.clone();
-    named.spec.permissions.clear();
-    let Ok(user) = CheckedUser::check(&named) else { return Ok(rest) };
+    let Some(user) = without_permissions(resource) else { return Ok(rest) };
     let observed = dereference::read(&user, context).await?;
     let Some(user) = plan::as_permitted(&user, &observed) else {
         let is_silent = matches!(observed.cluster, ClusterState::Formed(_)) && observed.link.is_none();
@@ -114,6 +112,13 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     Ok(if matches!(outcome, Plan::Settled | Plan::Paused(_)) { rest } else { Step::Waits })
 }
 
+/// The user, where all but its permissions can be.
+fn without_permissions(resource: &User) -> Option<CheckedUser> {
+    let mut named = resource.clone();
+    named.spec.permissions.clear();
+    CheckedUser::check(&named).ok()
+}
+
 /// The resource is being deleted: does with the user as its policy says, and drops the finalizer. Where the cluster is gone
 /// or going, or the whole namespace is, there is nothing left to do, and nothing is waited for.
 async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
@@ -125,12 +130,43 @@ async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileErr
     let mut named = resource.clone();
     (named.spec.permissions, named.spec.password_secret) = (Vec::new(), None);
     if let Ok(user) = CheckedUser::check(&named) {
-        let observed = dereference::for_removal(&user, context).await?;
-        if let Some(waits) = apply::remove(resource, &user, &observed, context).await {
+        let mut observed = dereference::for_removal(&user, context).await?;
+        let mut waits = None;
+        if user.deletion_policy == UserDeletionPolicy::Retain && plan::has_it(&user, &observed) {
+            waits = declare_last_edit(resource, &mut observed, context).await?;
+        }
+        if waits.is_none() {
+            waits = apply::remove(resource, &user, &observed, context).await;
+        }
+        if let Some(waits) = waits {
             status::publish(resource, Some(&user), &waits, context).await?;
             return Ok(Step::Waits);
         }
     }
     finalizers::drop(resource, USER_FINALIZER, context).await?;
     Ok(Step::Done(Action::await_change()))
+}
+
+/// Tells the brokers the password and the permissions of a user that is to be given up: nobody would later. Gives why the resource
+/// has to stay for now, which is only for brokers that do not take it now, and for nothing that a person would have to mend.
+async fn declare_last_edit(
+    resource: &User,
+    observed: &mut Observed,
+    context: &Context,
+) -> Result<Option<Plan>, ReconcileError> {
+    let checked = CheckedUser::check(resource).ok();
+    let Some(user) = checked.or_else(|| plan::as_permitted(&without_permissions(resource)?, observed)) else {
+        return Ok(None);
+    };
+    dereference::read_password(&user, context, observed).await?;
+    // As where the Secret for clients cannot be written: that goes with the resource, and so would a password that is made now.
+    let plan = plan::despite(&user, observed, Plan::Settled);
+    Ok(match apply::carry_out(resource, &user, observed, plan, context).await {
+        Plan::ClusterNotReady(why) => Some(apply::deletion_waits(&why)),
+        Plan::Invalid(why) | Plan::VirtualHostNotFound(why) => {
+            tracing::warn!(cluster = %user.cluster, user = %user.name, %why, "a retained user keeps the permissions of before");
+            None
+        }
+        _ => None,
+    })
 }

@@ -172,7 +172,7 @@ fn made_after(observed: &Observed) -> Option<&str> {
 }
 
 /// Whether the broker has this very user.
-fn has_it(user: &CheckedUser, observed: &Observed) -> bool {
+pub(crate) fn has_it(user: &CheckedUser, observed: &Observed) -> bool {
     let declared = observed.view.as_ref().and_then(|view| view.declared.as_ref());
     declared.and_then(|declared| declared.owner.as_ref()).is_some_and(|owner| owner.uid == user.uid)
 }
