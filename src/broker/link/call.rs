@@ -68,7 +68,7 @@ pub(crate) enum Call {
     NoteConsumer { shard: u32, queue: u64 },
     /// Have you scrubbed all of your data, and know of nothing wrong with it? An earlier version refuses that.
     IsSound,
-    /// Were you removed from the cluster, by all of your catalogue's log, committed or not? An earlier version refuses that.
+    /// Were you removed or replaced, by all of your catalogue's log, committed or not? An earlier version refuses that.
     WasRemoved,
 }
 

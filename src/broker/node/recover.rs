@@ -127,11 +127,11 @@ fn is_opening(reply: &Reply) -> bool {
     Remains::told_in(reply).is_some_and(|remains| remains.is_closed())
 }
 
-/// What becomes of a node that was removed, and has more of the catalogue.
+/// What becomes of a node that was removed, and has more of the catalogue. One whose place another took was never emptied.
 fn passed_over(ordinal: u32) -> String {
     format!(
-        "broker {ordinal} was removed, and the cluster cannot go on with it: what only it has of the catalogue is lost. Where \
-         it runs on, its data is set aside, and it comes in as a new one"
+        "broker {ordinal} was removed or replaced, and the cluster cannot go on with it: what only it has is lost, of the \
+         catalogue and of messages. Where it runs on, its data is set aside, and it comes in as a new one"
     )
 }
 
