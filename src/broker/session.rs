@@ -440,6 +440,10 @@ impl SessionPort for Session {
             Err(Refusal::NotFound { .. }) => return Ok(0),
             Err(refusal) => return Err(refusal),
         };
+        if if_unused {
+            // Only their own sessions know of those who read a log: its leader would find it unused.
+            self.not_of_a_log(place.id, name, "queue.delete with if-unused")?;
+        }
         self.see_own(&place).await?;
         let (name, virtual_host) = (name.to_string(), self.host.to_string());
         match self.node.delete_queue(&place, Only { if_unused, if_empty }).await? {

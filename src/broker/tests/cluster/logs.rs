@@ -133,6 +133,21 @@ async fn a_log_does_not_do_what_only_queues_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_read_is_not_deleted_as_unused() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        client.session.declare_queue(log("l", LogDeclaration::default())).await.unwrap();
+        client.read("l", 1, LogPosition::First).await;
+        let refused = client.session.delete_queue(&QueueName::new("l").unwrap(), true, false).await;
+        assert!(matches!(refused, Err(Refusal::NotSupported { .. })), "{refused:?}");
+        client.fill("l", 0..1).await;
+        assert_eq!(client.messages("l").await.unwrap(), 1);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_reads_a_log_that_is_deleted_is_told() {
     in_time(async {
         let cluster = Cluster::of(1).await;
