@@ -440,8 +440,8 @@ impl SessionPort for Session {
             Err(Refusal::NotFound { .. }) => return Ok(0),
             Err(refusal) => return Err(refusal),
         };
-        if if_unused {
-            // Only their own sessions know of those who read a log: its leader would find it unused.
+        if if_unused && !if_empty {
+            // Only their own sessions know of those who read a log: its leader would find it unused. An empty one loses nothing.
             self.not_of_a_log(place.id, name, "queue.delete with if-unused")?;
         }
         self.see_own(&place).await?;

@@ -120,7 +120,7 @@ pub trait Session: Send + Sync + 'static {
     fn check_queue(&self, name: &QueueName) -> impl Future<Output = Result<QueueState, Refusal>> + Send;
 
     /// Deletes a queue, its bindings and its messages, and gives how many these were; 0 where it is not there.
-    /// `if_unused` is refused for a log.
+    /// For a log, `if_unused` is refused without `if_empty`.
     fn delete_queue(
         &self,
         name: &QueueName,

@@ -142,6 +142,8 @@ async fn a_log_that_is_read_is_not_deleted_as_unused() {
         let refused = client.session.delete_queue(&QueueName::new("l").unwrap(), true, false).await;
         assert!(matches!(refused, Err(Refusal::NotSupported { .. })), "{refused:?}");
         client.fill("l", 0..1).await;
+        let refused = client.session.delete_queue(&QueueName::new("l").unwrap(), true, true).await;
+        assert!(matches!(refused, Err(Refusal::NotEmpty { .. })), "{refused:?}");
         assert_eq!(client.messages("l").await.unwrap(), 1);
     })
     .await;
