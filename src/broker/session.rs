@@ -493,10 +493,11 @@ impl SessionPort for Session {
 
     async fn publish(&self, message: Message, partition: Option<u32>, tag: Option<Tag>) -> Result<Published, Refusal> {
         let room = u32::try_from(message.size() + OVERHEAD).unwrap_or(u32::MAX).min(ROOM);
-        // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
-        self.node.until_not_blocked().await;
         let permit = self.publisher.room.acquire_many(room).await;
         let permit = permit.map_err(|_| unavailable("the session is closing"))?;
+        // Behind that: what had the room before may have filled a disk.
+        self.node.until_not_blocked().await;
+        // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
         let (queues, _place) = self.lists.keep(|has_waited| self.queues_for(&message, partition, has_waited)).await?;
         self.count_published(&message);
         if queues.is_empty() {

@@ -227,3 +227,30 @@ async fn who_waited_for_its_turn_while_the_disk_filled_is_held_back() {
     })
     .await;
 }
+
+/// Each of its channels may have a large message that waits so.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn who_waited_behind_its_own_messages_while_the_disk_filled_is_held_back() {
+    in_time(async {
+        let disk = SimulatedDisk::new(1);
+        let cluster = alone_on(&disk, 16 * MIB).await;
+        let mut client = cluster.client(0).await;
+        client.declare("q").await;
+        // Two are more than a session may have under way.
+        let body = "x".repeat(5 << 20);
+        disk.hold_syncs();
+        client.publish("q", &body).await;
+        let mut waits = Box::pin(unconstrained(client.session.publish(message("q", &body), None, None)));
+        let has_waited = waits.as_mut().now_or_never().is_none();
+        disk.release_syncs();
+        assert!(has_waited);
+        assert_eq!(client.messages("q").await, Ok(1));
+        disk.set_capacity(Some(disk.used() + 2 * MIB));
+        until("publishers are held back", || cluster.node(0).statistics().publishers_blocked).await;
+        assert!(waits.as_mut().now_or_never().is_none(), "it takes the room that is left for consumers");
+        disk.set_capacity(None);
+        assert!(waits.await.is_ok());
+        assert_eq!(client.messages("q").await, Ok(2));
+    })
+    .await;
+}
