@@ -39,6 +39,13 @@ impl Catalogue {
         Some(if by_clock > before { by_clock } else { before.saturating_add(WITHOUT_CLOCK) })
     }
 
+    /// A time (milliseconds since 1970) before which all messages came that were restored into logs: each shard skips to the time
+    /// at which it has all of its own. None while that goes on, or where no log has skipped.
+    pub(crate) fn logs_restored_by(&self) -> Option<u64> {
+        let latest = self.skipped.values().max().filter(|_| !self.is_restoring())?;
+        Some(latest / NUMBERS_A_MILLISECOND)
+    }
+
     fn logs_of_shard(&self, shard: u32) -> Vec<QueueId> {
         let queues = self.queues_of_shard(shard).into_iter().filter_map(QueueId::new);
         queues.filter(|queue| self.log(*queue).is_some()).collect()

@@ -142,7 +142,8 @@ impl Inner {
         // More may be kept by now: after a start this copy of the catalogue is as old as its snapshot.
         let Some(open) = self.catalogue.get().filter(|open| open.currency.is_current()) else { return false };
         let since_start = open.currency.since_first();
-        let may_spare = since_start < LONGEST_GRACE && self.blocked.borrow().is_none();
+        let publishers_wait = self.blocked.borrow().is_some();
+        let may_spare = since_start < LONGEST_GRACE && !publishers_wait;
         let bounded = self.catalogue(|catalogue| {
             // Nobody can raise the retention of another log.
             let spared = if may_spare { catalogue.all_partitions() } else { HashSet::new() };
@@ -159,6 +160,12 @@ impl Inner {
         // docs/decisions/0029-the-age-of-a-restored-log.md.
         let by_last_message = self.settings.restore_from.is_some()
             && matches!(self.catalogue(|catalogue| catalogue.restoration.is_some()), Ok(true));
+        // No message comes while publishers wait, and they may wait for what is to age: logs that are in use go by the clock then.
+        let in_use_from = if by_last_message && publishers_wait {
+            self.catalogue(|catalogue| catalogue.logs_restored_by()).ok().flatten()
+        } else {
+            None
+        };
         let mut has_more = false;
         for (queue, shard, kept) in bounded.unwrap_or_default() {
             let Some(replica) = self.replica(shard).filter(|replica| replica.takes_upkeep()) else {
@@ -168,6 +175,7 @@ impl Inner {
                 let state = replica.group.machine();
                 state.machine().queue(queue).and_then(|log| {
                     let last = if by_last_message { log.last_time() } else { None };
+                    let last = last.filter(|last| in_use_from.is_none_or(|from| *last < from));
                     let before = kept.age.zip(time).map(|(age, now)| now.min(last.unwrap_or(now)).saturating_sub(age));
                     log.surplus(time.unwrap_or(0), before, kept.bytes, TRIMMED_AT_A_TIME)
                 })

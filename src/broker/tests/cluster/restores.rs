@@ -527,3 +527,42 @@ async fn a_log_that_is_older_than_its_retention_is_named_and_stays_while_the_clu
     })
     .await;
 }
+
+/// The feature is for the clock.
+#[cfg(feature = "simulation")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn while_publishers_wait_only_logs_that_got_messages_since_the_restore_age_by_the_clock() {
+    const HOUR: u64 = 3_600_000;
+
+    in_time(async {
+        let kept = ferrymq_core::LogDeclaration { age: Some(Duration::from_millis(HOUR)), bytes: None };
+        let store = Store::new();
+        let cluster = archiving(1, &store.archive).await;
+        let mut client = cluster.client(0).await;
+        for name in ["untouched", "used"] {
+            client.session.declare_queue(logs::log(name, kept)).await.unwrap();
+            client.fill(name, 0..1).await;
+        }
+        back_up(&cluster, "nightly").await;
+        drop(client);
+        drop(cluster);
+
+        let mut cluster = backups::restored(1, &store.archive, RestoreTarget::Backup("nightly".into())).await;
+        let mut client = cluster.client(0).await;
+        client.session.declare_queue(logs::log("new", kept)).await.unwrap();
+        for name in ["used", "new"] {
+            client.fill(name, 1..2).await;
+        }
+        drop(client);
+        cluster.stop(0).await;
+        cluster.start_ahead(0, 2 * HOUR).await;
+        cluster.all_serve().await;
+        let client = cluster.client(0).await;
+        cluster.memory.store(65 << 20, Ordering::Relaxed);
+        client.until_trimmed("used", 0).await;
+        client.until_trimmed("new", 0).await;
+        // Whoever trimmed those has looked at this one in the same turn.
+        assert_eq!(client.messages("untouched").await, Ok(1));
+    })
+    .await;
+}
