@@ -58,6 +58,13 @@ impl Journal {
         cleaned.last().or_else(|| self.in_the_way(sealed)).map_or(0, |last| last.segment + 1)
     }
 
+    /// Whether nothing is cleaned, and a segment's worth or more would be freed were only so many bytes `needed`. Less is not worth
+    /// it: cleaning stops just where it does not pay, so that any byte less would begin it again.
+    pub(crate) fn pays_only_with(&self, needed: u64, segments: &[SegmentUse]) -> bool {
+        let needed = needed.saturating_add(segments.last().map_or(0, |newest| newest.capacity));
+        self.clean_before(segments) == 0 && Self { needed, ..*self }.clean_before(segments) > 0
+    }
+
     /// The oldest segment, where publishers wait and enough was released from it up to some other one. What consumers settle takes
     /// room, too: on a large disk more than is left, before enough of all the journal is of no use.
     ///
@@ -133,6 +140,16 @@ mod tests {
         assert_eq!(little_room.clean_before(&segments(40)), 7 + 15);
         let full = Journal { is_short: true, ..journal(2100) };
         assert_eq!(full.clean_before(&segments(40)), 0, "a fifth is not of no use");
+    }
+
+    #[test]
+    fn to_need_less_pays_only_where_it_begins_a_cleaning_that_frees_a_segment() {
+        let pays =
+            |now, then: u64| Journal { is_short: true, ..journal(now) }.pays_only_with(then * MIB, &segments(40));
+        assert!(pays(2560, 1950));
+        assert!(!pays(2560, 2200), "a fifth would not be of no use");
+        assert!(!pays(2050, 2040), "next to nothing would be freed");
+        assert!(!pays(2000, 1000), "it is cleaned anyway");
     }
 
     #[test]

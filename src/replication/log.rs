@@ -105,12 +105,12 @@ impl GroupLog {
         self.is_held(index) || self.machine.get().is_none_or(|machine| machine.needs(index))
     }
 
-    /// Bytes of the journal that the group needs: what the machine needs of entries, and all of those that are kept whole or
-    /// that it has not applied.
-    pub(crate) fn needed_bytes(&self) -> u64 {
+    /// Bytes of the journal that the group needs: what the machine needs of entries, and all of those that it has not applied,
+    /// or that are kept whole from `held_from` on.
+    pub(crate) fn needed_bytes(&self, held_from: u64) -> u64 {
         // The machine is asked before the log is locked: it may have to go through many queues.
         match self.machine.get().and_then(|machine| machine.needed_bytes()) {
-            Some((applied, bytes)) => bytes + self.index().bytes_from(self.held_from().min(applied + 1)),
+            Some((applied, bytes)) => bytes + self.index().bytes_from(held_from.min(applied + 1)),
             None => self.index().bytes_from(0),
         }
     }

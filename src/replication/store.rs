@@ -269,15 +269,25 @@ impl Store {
     /// them holds the rest; 0 where none is. To be asked before each [`Group::upkeep`](crate::Group::upkeep).
     #[must_use]
     pub fn clean_before(&self) -> u64 {
+        self.to_clean().clean_before(&self.journal.segments())
+    }
+
+    /// Whether the disk is short of space, and stays so for what is not archived yet: without that, room would be made.
+    #[must_use]
+    pub fn is_short_for_what_is_held(&self) -> bool {
+        self.is_short_of_space()
+            && self.to_clean().pays_only_with(self.needed_bytes(|_| u64::MAX), &self.journal.segments())
+    }
+
+    fn to_clean(&self) -> cleaning::Journal {
         let written_again = self.written_again.load(Ordering::Relaxed);
-        let journal = cleaning::Journal {
-            needed: self.needed_bytes(),
+        cleaning::Journal {
+            needed: self.needed_bytes(GroupLog::held_from),
             room: self.journal.room(),
             is_short: self.journal.is_short_of_space(),
             written_again,
             written: (self.found + self.journal.statistics().appended_bytes).saturating_sub(written_again),
-        };
-        journal.clean_before(&self.journal.segments())
+        }
     }
 
     /// Of the segments before `wanted`, those before this one may be emptied now: there must be room for all that is needed of
@@ -304,8 +314,8 @@ impl Store {
         self.journal.is_in_last_segment() && self.journal.room().is_some_and(|room| room < bytes)
     }
 
-    /// Bytes of the journal that groups need.
-    fn needed_bytes(&self) -> u64 {
+    /// Bytes of the journal that groups need, where each keeps its entries whole from that one on.
+    fn needed_bytes(&self, held_from: impl Fn(&GroupLog) -> u64) -> u64 {
         let (mut bytes, mut open) = (0, Vec::new());
         for log in self.logs().values() {
             match log {
@@ -314,7 +324,7 @@ impl Store {
             }
         }
         // Not with the logs locked: their machines are asked.
-        bytes + open.iter().map(GroupLog::needed_bytes).sum::<u64>()
+        bytes + open.iter().map(|log| log.needed_bytes(held_from(log))).sum::<u64>()
     }
 
     /// So many bytes are written again so that old segments can go.

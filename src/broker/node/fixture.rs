@@ -88,7 +88,12 @@ pub(super) fn form_with_queue(node: &Inner, exclusive: Option<Owner>) -> QueuePl
 /// A node, a queue that its catalogue has, and the term in which it leads the shard of that. The shard is not noted to have
 /// begun: what is put into it stays in the outbox.
 pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
-    let node = node().await;
+    leader_with(settings(&SimulatedDisk::new(1))).await
+}
+
+/// The same, with these settings.
+pub(super) async fn leader_with(settings: Settings) -> (Arc<Inner>, QueuePlace, u64) {
+    let node = node_with(settings).await;
     node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
     catalogue_of(&node).await;
     let queue = form_with_queue(&node, None);

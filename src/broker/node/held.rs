@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use ferrymq_replication::Group;
+use ferrymq_replication::{Group, Store};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Inner;
@@ -12,6 +12,9 @@ use crate::{archiving::Archiver, catalogue::CatalogueMachine, shard::ShardState}
 const OFTEN: Duration = Duration::from_millis(250);
 /// How often all that waits is counted in any case.
 const SOMETIMES: Duration = Duration::from_secs(5);
+/// How long publishers wait for the room of what is not archived, while none of that gets there. An archive that is only behind, or
+/// away for a moment, gets no gap by a full disk.
+const LONGEST_STANDSTILL: Duration = Duration::from_secs(60);
 
 /// A group that this node has a replica of.
 #[derive(Clone)]
@@ -102,6 +105,25 @@ impl Counted {
     }
 }
 
+/// Since when a disk is full for what is not archived, and from which entries on the groups have been held all that time. It goes by
+/// those, as only a leader hears what the archive answers, and one that hangs answers nothing.
+#[derive(Default)]
+struct Standstill(Option<(Instant, Vec<u64>)>);
+
+impl Standstill {
+    /// Notes how it is now; gives whether it has been so for too long.
+    fn is_too_long(&mut self, groups: &[Held], store: &Store, now: Instant) -> bool {
+        if !store.is_short_for_what_is_held() {
+            self.0 = None;
+            return false;
+        }
+        let held_from: Vec<u64> = groups.iter().map(Held::held_from).collect();
+        let since = self.0.take().filter(|(_, before)| *before == held_from).map_or(now, |(since, _)| since);
+        self.0 = Some((since, held_from));
+        now.duration_since(since) >= LONGEST_STANDSTILL
+    }
+}
+
 impl Inner {
     pub(super) fn held(&self) -> Vec<Held> {
         let catalogue = self.catalogue.get().map(|open| Held::Catalogue(open.group.clone()));
@@ -119,6 +141,7 @@ impl Inner {
         let mut looks = interval(OFTEN);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut counted: Option<Counted> = None;
+        let mut standstill = Standstill::default();
         while !self.is_stopping() {
             looks.tick().await;
             let groups = self.held();
@@ -128,15 +151,16 @@ impl Inner {
             if counted.as_ref().is_some_and(is_fine) {
                 continue;
             }
-            let held = bound(&groups, &archiver).await;
+            let is_stuck = standstill.is_too_long(&groups, &self.store, Instant::now());
+            let held = bound(&groups, &archiver, is_stuck.then_some(&*self.store)).await;
             counted = Some(Counted { at: Instant::now(), held, appended });
         }
     }
 }
 
 /// The disk is more important than the archive: where too much waits for it, what there is is let go of, the most first.
-/// Gives what waits then, in bytes.
-async fn bound(groups: &[Held], archiver: &Archiver) -> u64 {
+/// So it is while that keeps a store short of space which is `stuck`. Gives what waits then, in bytes.
+async fn bound(groups: &[Held], archiver: &Archiver, stuck: Option<&Store>) -> u64 {
     let mut bytes = BTreeMap::new();
     for group in groups {
         bytes.insert(group.id(), group.held_bytes().await);
@@ -145,12 +169,55 @@ async fn bound(groups: &[Held], archiver: &Archiver) -> u64 {
         let left = bytes.values().sum();
         archiver.note_held(left);
         let most = bytes.iter().max_by_key(|(_, bytes)| **bytes).map(|(id, _)| *id);
-        let Some(most) = most.filter(|_| !archiver.may_hold(left)) else { return left };
+        let is_too_much = !archiver.may_hold(left) || stuck.is_some_and(Store::is_short_for_what_is_held);
+        let Some(most) = most.filter(|_| is_too_much) else { return left };
         bytes.remove(&most);
         let Some(group) = groups.iter().find(|group| group.id() == most) else { continue };
         tracing::warn!(shard = most, "what was not archived is let go of: the disk has no more room for it");
         if let Err(error) = group.hold_from(group.applied() + 1).await {
             tracing::warn!(shard = most, %error, "what was not archived was not let go of");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use ferrymq_testkit::SimulatedDisk;
+
+    use super::*;
+    use crate::{
+        archiving::{ArchiveOpener, Archiving},
+        node::{
+            Settings,
+            fixture::{leader_with, settings, until},
+        },
+    };
+
+    #[tokio::test]
+    async fn what_keeps_a_disk_full_is_let_go_of_only_once_the_archive_has_taken_nothing_for_long() {
+        let disk = SimulatedDisk::new(1);
+        let archive = ArchiveOpener::new(|| Err("there is none".to_owned()));
+        let to = Archiving { archive, cluster: "orders".into(), most_held_bytes: u64::MAX, most_bytes_a_second: None };
+        let (node, queue, _) = leader_with(Settings { archiving: Some(to), ..settings(&disk) }).await;
+        let (group, archiver) = (node.replica(queue.shard).unwrap().group.clone(), node.archiver.clone().unwrap());
+        for _ in 0..24 {
+            // No queue needs any of it.
+            group.propose(Bytes::from(vec![0xff_u8; 200 << 10])).await.unwrap().applied().await.unwrap();
+        }
+        let (groups, begun, mut standstill) = (node.held(), Instant::now(), Standstill::default());
+        let mut is_stuck = |turn: u32| standstill.is_too_long(&groups, &node.store, begun + LONGEST_STANDSTILL * turn);
+        assert!(!is_stuck(0) && !is_stuck(1), "there is room");
+
+        disk.set_capacity(Some(disk.used()));
+        until(|| node.store.is_short_of_space()).await;
+        assert!(!is_stuck(2), "it has only just begun");
+        group.hold_from(group.held_from() + 1).await.unwrap();
+        assert!(!is_stuck(3), "the archive has taken something");
+        assert!(bound(&groups, &archiver, None).await > 4 << 20);
+        assert!(is_stuck(4));
+        assert_eq!(node.store.clean_before(), 0);
+        assert!(bound(&groups, &archiver, Some(&*node.store)).await < 1 << 20);
+        assert!(node.store.clean_before() > 0);
     }
 }
