@@ -246,7 +246,7 @@ impl Inner {
             Call::Linked => {
                 Reply::Linked { nodes: self.linked_to_lead(), in_reserve: self.willingness.is_in_reserve() }
             }
-            Call::IsSound => Reply::Sound(self.scrub_figures().is_sound()),
+            Call::IsSound => Reply::Sound(self.is_sound()),
             Call::Report => Reply::Report { shards: self.own_report(), version: self.settings.version.clone() },
         })
     }

@@ -68,13 +68,6 @@ pub struct ScrubFigures {
     pub unreadable: bool,
 }
 
-impl ScrubFigures {
-    /// All was read, and nothing is known to be wrong.
-    pub(super) fn is_sound(self) -> bool {
-        self.ended.is_some() && !self.damaged && !self.unreadable
-    }
-}
-
 /// The parts of these logs, in the order in which a run of a node goes through them.
 fn parts(logs: &[(u32, Range<u64>)], run: u64) -> Vec<(u32, Range<u64>)> {
     let mut parts = Vec::new();
@@ -115,6 +108,13 @@ fn can_do_without(node: u64, held: &[u32], shards: &[ShardView]) -> Result<(), S
 impl Inner {
     pub(super) fn scrub_figures(&self) -> MutexGuard<'_, ScrubFigures> {
         self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether another node can count on being filled by this one: all was read, nothing is known to be wrong, and it is not
+    /// about to stop.
+    pub(super) fn is_sound(&self) -> bool {
+        let ScrubFigures { ended, damaged, unreadable } = *self.scrub_figures();
+        ended.is_some() && !damaged && !unreadable && self.willingness.accepts()
     }
 
     /// Scrubs until the node stops.
@@ -262,6 +262,16 @@ mod tests {
         assert!(!beside(healthy(1, &[1])) && !beside(healthy(1, &[1, 2])));
         assert!(!beside(ShardView { in_sync: BTreeSet::from([1, 2]), ..healthy(1, &[1, 2, 3]) }));
         assert!(can_do_without(1, &[0, 7], &[healthy(0, &[1, 2, 3])]).is_err(), "shard 7 was given up");
+    }
+
+    /// It is in sync to the last, and its volume may go with it.
+    #[tokio::test]
+    async fn a_node_that_is_about_to_stop_is_not_counted_on() {
+        let node = node_with(settings(&SimulatedDisk::new(1))).await;
+        node.scrub_figures().ended = Some(1);
+        assert!(node.is_sound());
+        node.willingness.note_stop();
+        assert!(!node.is_sound());
     }
 
     /// Its disk would be full before it is filled, and the publishers of the whole cluster would wait.
