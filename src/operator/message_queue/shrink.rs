@@ -56,9 +56,9 @@ pub(crate) fn next(
     }
     // Also of shards that could go: smaller volumes are no reason to raise the cluster's level.
     let helper = wanted <= most_mirrors(view.shards.iter());
-    if !helper
-        && draining(view, wanted).is_none()
-        && let Some(why) = no_room_meanwhile(cluster, observed, &size, members)
+    let brokers = if helper { wanted + 1 } else { wanted };
+    if draining(view, wanted).is_none()
+        && let Some(why) = no_room_meanwhile(brokers, observed, &size, members)
     {
         return Some((wanted, Step::TooFull { why, undo: None }));
     }
@@ -66,7 +66,6 @@ pub(crate) fn next(
     if template_size(observed).is_some_and(|template| template != size.bytes) {
         return Some((wanted, Step::Retemplate));
     }
-    let brokers = if helper { wanted + 1 } else { wanted };
     // One that was to go is the help that is needed: it goes afterwards.
     let goes = view.nodes.iter().find(|node| node.draining && (wanted..brokers).contains(&node.ordinal));
     if let Some(node) = goes {
@@ -144,14 +143,15 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
     })
 }
 
-/// Why no broker can be emptied where none helps out: the others have all that there is meanwhile.
-fn no_room_meanwhile(cluster: &Cluster, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
+/// Why none of so many brokers can be emptied: the others have all that there is meanwhile. Members beyond these are no room, as
+/// they are to go, and may be being emptied already.
+fn no_room_meanwhile(brokers: u32, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
     let disks = members.iter().filter_map(|ordinal| volumes::own_disk(observed, *ordinal));
     let all = disks.map(|disk| disk.used_bytes).fold(0, u64::saturating_add);
-    let each = all.checked_div(u64::from(cluster.replicas.saturating_sub(1)))?;
+    let each = all.checked_div(u64::from(brokers.saturating_sub(1)))?;
     (each > volumes::usable(size, observed).saturating_mul(FITS_PERCENT) / 100).then(|| {
         format!(
-            "volumes of {} would be nearly full, or more than that: while one broker is emptied, each of the others has {} MiB; \
+            "volumes of {} would be nearly full, or more than that: without those that are emptied, each broker has {} MiB; \
              consume what waits, or set storage.size to more",
             size.text,
             each >> 20
@@ -445,6 +445,30 @@ mod tests {
         };
         assert_eq!(step(600), Step::Tell { ordinal: 3, draining: true });
         assert!(matches!(step(750), Step::TooFull { why, undo: None } if why.contains("1000 MiB")));
+    }
+
+    /// So many members with volumes of 2Gi, each of which has so much on its disk.
+    fn filled(brokers: u32, mebibytes: u64) -> Observed {
+        let members: Vec<(u32, u32, bool)> = (0..brokers).map(|ordinal| (ordinal, 9, false)).collect();
+        let mut observed = observed("1Gi", &members);
+        let mut node = observed.node(0).unwrap().clone();
+        node.disk = Some(DiskUse { used_bytes: mebibytes << 20, capacity_bytes: 2 << 30 });
+        for ordinal in 0..brokers {
+            claim(&mut observed, ordinal, "2Gi", false);
+            observed.brokers.insert(ordinal, Ok(node.clone()));
+        }
+        observed
+    }
+
+    #[test]
+    fn nobody_is_emptied_whose_share_the_others_have_no_room_for_though_one_helps_out() {
+        let is_refused = |observed: &Observed| matches!(decided(observed).1, Step::TooFull { undo: None, .. });
+        let begins = Step::Tell { ordinal: 2, draining: true };
+        assert!(is_refused(&filled(5, 750)), "the other four would have 937 MiB, and it would be filled again");
+        assert!(is_refused(&filled(5, 600)), "the three that stay would have 1000 MiB");
+        assert!(is_refused(&filled(4, 750)), "disks have filled since the fourth came to help");
+        assert_eq!(decided(&filled(5, 480)), (5, begins.clone()));
+        assert_eq!(decided(&filled(4, 600)), (4, begins));
     }
 
     #[test]
