@@ -248,8 +248,7 @@ fn refusal(cluster: &Cluster, view: &ClusterStatus, needed: u32) -> Option<Strin
 
 /// Why the brokers that stay cannot take what all have now, as far as their disks say.
 fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>) -> Option<String> {
-    let disks = members.iter().filter_map(|ordinal| volumes::own_disk(observed, *ordinal));
-    let all = disks.map(|disk| disk.used_bytes).fold(0, u64::saturating_add);
+    let all = volumes::used_by(members, observed);
     let staying = (0..wanted).filter_map(|ordinal| volumes::own_disk(observed, ordinal));
     let room = staying.map(|disk| disk.capacity_bytes).min()?.saturating_mul(u64::from(wanted));
     let percent = all.saturating_mul(100).checked_div(room)?;
@@ -495,6 +494,29 @@ mod tests {
         assert_eq!(step(40, 1 << 30, false), begins);
         assert_eq!(step(70, 100 << 30, false), begins, "a disk that is shared says nothing");
         assert!(matches!(step(70, 1 << 30, true), Step::Wait(_)), "what moves is there twice for a while");
+    }
+
+    #[test]
+    fn a_broker_that_does_not_answer_counts_as_the_fullest_unless_it_holds_nothing() {
+        let step = |percent: u64, silent: u32, held_by_last: u32| {
+            let mut observed = observed(&[(9, false), (9, false), (9, false), (held_by_last, false)], &[1, 2, 3]);
+            let mut node = observed.node(0).unwrap().clone();
+            node.disk = Some(ferrymq_admin_api::DiskUse { used_bytes: percent << 20, capacity_bytes: 100 << 20 });
+            for ordinal in 0..4 {
+                let claim = json!({"metadata": {}, "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
+                observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());
+                observed.brokers.insert(ordinal, Ok(node.clone()));
+            }
+            observed.brokers.insert(silent, Err("no route to host".to_owned()));
+            decide(&wanted(3), &observed).step
+        };
+        for silent in [1, 3] {
+            let refused = step(80, silent, 9);
+            assert!(matches!(&refused, Step::Refused { why, undo: None } if why.contains("106 %")), "{refused:?}");
+        }
+        let begins = Step::Tell { ordinal: 3, draining: true };
+        assert_eq!(step(60, 3, 9), begins, "a dead broker goes where there is room");
+        assert_eq!(step(80, 3, 0), begins, "the others have all of it already");
     }
 
     #[test]

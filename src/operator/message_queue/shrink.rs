@@ -146,8 +146,7 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
 /// Why none of so many brokers can be emptied: the others have all that there is meanwhile. Members beyond these are no room, as
 /// they are to go, and may be being emptied already.
 fn no_room_meanwhile(brokers: u32, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
-    let disks = members.iter().filter_map(|ordinal| volumes::own_disk(observed, *ordinal));
-    let all = disks.map(|disk| disk.used_bytes).fold(0, u64::saturating_add);
+    let all = volumes::used_by(members, observed);
     let each = all.checked_div(u64::from(brokers.saturating_sub(1)))?;
     (each > volumes::usable(size, observed).saturating_mul(FITS_PERCENT) / 100).then(|| {
         format!(

@@ -1,6 +1,8 @@
 //! Volumes that are to be bigger: their claims are told, and their class does it. Brokers run on meanwhile. A claim that a
 //! StatefulSet makes later still has the size of its template, and is told in the same way.
 
+use std::collections::BTreeSet;
+
 use ferrymq_admin_api::DiskUse;
 use ferrymq_api::{Cluster, MessageQueue};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -60,6 +62,17 @@ pub(crate) fn own_disk(observed: &Observed, ordinal: u32) -> Option<DiskUse> {
     let claimed = observed.claims.get(&ordinal).and_then(capacity)?;
     let disk = observed.node(ordinal)?.disk?;
     (disk.capacity_bytes <= claimed.saturating_add(claimed / 10)).then_some(disk)
+}
+
+/// How many bytes these members have on their own disks together. One that holds shards and does not answer counts as the fullest
+/// of the others: its mirrors need room wherever they go, and to wait for it would keep a dead broker from being taken out.
+pub(super) fn used_by(members: &BTreeSet<u32>, observed: &Observed) -> u64 {
+    let told = || members.iter().filter_map(|ordinal| own_disk(observed, *ordinal)).map(|disk| disk.used_bytes);
+    let fullest = told().max().unwrap_or_default();
+    let nodes = observed.view.iter().flat_map(|view| &view.nodes);
+    let holders: BTreeSet<u32> = nodes.filter(|node| node.replicas > 0).map(|node| node.ordinal).collect();
+    let silent = members.intersection(&holders).filter(|ordinal| observed.node(**ordinal).is_none());
+    told().chain(silent.map(|_| fullest)).fold(0, u64::saturating_add)
 }
 
 /// How many bytes a broker would have of a volume of this size: its file system takes the same part as of those that there are.
