@@ -159,7 +159,7 @@ pub(crate) fn next(
     let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, was_restoring, now };
     let Pods { image, kept, update } = pods(cluster, observed, before.clone(), asked);
     let gate = update.as_ref().map_or(Gate::Open, |update| update.gate);
-    let restart = match restart::decide(cluster, observed, gate) {
+    let restart = match restart::decide(cluster, observed, gate, now) {
         Restart::Wait(why) if overdue => {
             let stuck = restart::where_none_serves(observed, now).or_else(|| restart::long_unplaced(observed, now));
             stuck.map_or(Restart::Wait(why), Restart::Replace)

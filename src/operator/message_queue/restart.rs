@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ferrymq_admin_api::{ClusterStatus, Phase};
+use ferrymq_admin_api::{ClusterStatus, Phase, ShardView};
 use ferrymq_api::Cluster;
 use k8s_openapi::{
     api::{
@@ -80,7 +80,7 @@ pub(crate) fn serves_clients(observed: &Observed, ordinal: u32) -> bool {
     }
 }
 
-pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate) -> Restart {
+pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Timestamp) -> Restart {
     let mut outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
     // Who is being emptied goes soon, unless a shard has no leader while it is away: that may never move without it.
     let goes = |ordinal: u32| {
@@ -114,7 +114,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate) -> Rest
     }
     let mut needed = None;
     for ordinal in outdated.iter().copied().filter(|ordinal| !serves_clients(observed, *ordinal)) {
-        match why_needed(cluster, observed, ordinal) {
+        match why_needed(cluster, observed, ordinal, now) {
             None => return Restart::Replace(ordinal),
             Some(why) => needed = needed.or(Some(why)),
         }
@@ -201,7 +201,7 @@ fn stopping(observed: &Observed) -> Option<u32> {
 
 /// Why a broker that does not serve is not replaced all the same; nothing where it is. Left alone it would come back with
 /// its data and as what it was; what it is replaced by may not.
-fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
+fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<String> {
     if is_unformed(observed) {
         return None;
     }
@@ -217,7 +217,7 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<St
     };
     // A volume that went with its machine is not given up before this one serves, which it never may as it is.
     let is_unplaced = observed.pods.get(&ordinal).and_then(machines::unplaced_since).is_some();
-    let is_awaited = (cannot_start || is_unplaced)
+    let is_awaited = (cannot_start || is_unplaced || is_no_loss(observed, ordinal, now))
         && !none_serves
         && !observed.lost_volumes.is_empty()
         && !machines::is_away(observed, ordinal);
@@ -237,12 +237,39 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<St
     {
         return None;
     }
-    // Of a shard with few mirrors nothing is lost by a restart; see `can_be_asked`.
-    let needs_it =
-        |view: &ClusterStatus| majority::lost_without(view, &[ordinal]).iter().any(|shard| shard.voters.len() >= 3);
+    let needs_it = |view: &ClusterStatus| !stopped_without(view, ordinal).is_empty();
     observed.view.as_ref().is_none_or(needs_it).then(|| {
         format!("{} is starting, and the others cannot do without it: it is restarted when it is back", name(ordinal))
     })
+}
+
+/// The shards that have no majority while a broker is restarted. Not those with few mirrors, of which nothing is lost by a
+/// restart; see `can_be_asked`.
+fn stopped_without(view: &ClusterStatus, ordinal: u32) -> Vec<&ShardView> {
+    majority::lost_without(view, &[ordinal]).into_iter().filter(|shard| shard.voters.len() >= 3).collect()
+}
+
+/// Whether a broker has not been ready for long, and no shard goes on only thanks to it. It may yet come back as it is, as one
+/// does that opens a long journal: so it gets only what another broker serves with, unless it is the one to try something.
+fn is_no_loss(observed: &Observed, ordinal: u32, now: Timestamp) -> bool {
+    let is_long = observed.pods.get(&ordinal).is_some_and(|pod| trouble::is_long_unready(observed, pod, now));
+    let is_seen_to_run = current(observed).any(|(other, _)| serves_clients(observed, other));
+    let tries_it = has_tried(observed, ordinal) && !trial::is_one_made_anew(observed);
+    // Where it is not in sync, a shard stands still with it as without it.
+    let is_spared = |view: &ClusterStatus| {
+        let stopped = stopped_without(view, ordinal);
+        let mut its_nodes = view.nodes.iter().filter(|node| node.ordinal == ordinal);
+        !its_nodes.any(|node| stopped.iter().any(|shard| shard.in_sync.contains(&node.id)))
+    };
+    is_long && (is_seen_to_run || tries_it) && observed.view.as_ref().is_some_and(is_spared)
+}
+
+/// Whether a pod is made of what no broker serves with. Who has tried an earlier spec tries the next one too: else two would
+/// have such a one.
+fn has_tried(observed: &Observed, ordinal: u32) -> bool {
+    let made_of = |ordinal: u32| observed.pods.get(&ordinal).and_then(revision_of);
+    let mut serving = observed.pods.keys().copied().filter(|other| serves_clients(observed, *other));
+    serving.all(|other| made_of(other) != made_of(ordinal))
 }
 
 /// Who is to be replaced where no broker has served for long, and none comes back by itself: nobody is served by waiting. One
@@ -273,11 +300,7 @@ pub(crate) fn long_unplaced(observed: &Observed, now: Timestamp) -> Option<u32> 
         return first;
     }
     let is_tried = current(observed).any(|(other, _)| !is_lost(other)) || trial::is_one_made_anew(observed);
-    // Who has tried an earlier spec tries this one too: else two would have what no broker has served with.
-    let made_of = |ordinal: u32| observed.pods.get(&ordinal).and_then(revision_of);
-    let serving = || observed.pods.keys().copied().filter(|other| serves_clients(observed, *other));
-    let has_tried = |ordinal: &u32| serving().all(|other| made_of(other) != made_of(*ordinal));
-    helped.into_iter().find(has_tried).or(first).filter(|ordinal| is_long(*ordinal) && !is_tried)
+    helped.into_iter().find(|it| has_tried(observed, *it)).or(first).filter(|ordinal| is_long(*ordinal) && !is_tried)
 }
 
 /// In the order in which they are restarted: zone by zone, so that what is new shows in one of them before it is in the

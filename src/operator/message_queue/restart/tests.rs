@@ -1,3 +1,5 @@
+use ferrymq_admin_api::NodeView;
+
 use super::*;
 use crate::{
     fixture::{cluster, node, resource, rolling, shard, view},
@@ -34,19 +36,19 @@ fn an_operator_that_reaches_no_broker_restarts_none() {
     let mut observed = rolling(["old", "old", "old"]);
     observed.view = None;
     (0..3).for_each(|ordinal| drop(observed.brokers.insert(ordinal, Err("no route to host".to_owned()))));
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)));
+    assert!(matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
 }
 
 #[test]
 fn brokers_that_are_what_they_should_be_are_left_alone() {
-    assert_eq!(decide(&three(), &rolling(["new", "new", "new"]), Gate::Open), Restart::None);
+    assert_eq!(decide(&three(), &rolling(["new", "new", "new"]), Gate::Open, MUCH_LATER), Restart::None);
 }
 
 #[test]
 fn the_catalogues_leader_is_restarted_last() {
-    assert_eq!(decide(&three(), &rolling(["old", "old", "old"]), Gate::Open), Restart::Ask(2));
-    assert_eq!(decide(&three(), &rolling(["old", "old", "new"]), Gate::Open), Restart::Ask(1));
-    assert_eq!(decide(&three(), &rolling(["old", "new", "new"]), Gate::Open), Restart::Ask(0));
+    assert_eq!(decide(&three(), &rolling(["old", "old", "old"]), Gate::Open, MUCH_LATER), Restart::Ask(2));
+    assert_eq!(decide(&three(), &rolling(["old", "old", "new"]), Gate::Open, MUCH_LATER), Restart::Ask(1));
+    assert_eq!(decide(&three(), &rolling(["old", "new", "new"]), Gate::Open, MUCH_LATER), Restart::Ask(0));
 }
 
 #[test]
@@ -60,22 +62,30 @@ fn zones_are_restarted_one_after_the_other() {
 #[test]
 fn who_serves_is_left_alone_until_it_is_time_and_who_serves_nothing_is_not() {
     let mut observed = rolling(["old", "old", "old"]);
-    assert_eq!(decide(&three(), &observed, Gate::Approval), Restart::Hold);
+    assert_eq!(decide(&three(), &observed, Gate::Approval, MUCH_LATER), Restart::Hold);
     observed.brokers.insert(1, Err("connection refused".to_owned()));
-    assert_eq!(decide(&three(), &observed, Gate::Window(None)), Restart::Hold, "it serves, and is not reached");
+    assert_eq!(
+        decide(&three(), &observed, Gate::Window(None), MUCH_LATER),
+        Restart::Hold,
+        "it serves, and is not reached"
+    );
     unready(&mut observed, 1);
-    assert_eq!(decide(&three(), &observed, Gate::Window(None)), Restart::Replace(1));
+    assert_eq!(decide(&three(), &observed, Gate::Window(None), MUCH_LATER), Restart::Replace(1));
 }
 
 #[test]
 fn the_next_one_waits_until_the_last_is_back_and_in_sync() {
     let mut observed = rolling(["old", "old", "new"]);
     observed.brokers.insert(2, Err("connection refused".to_owned()));
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(why) if why.contains("orders-2")));
+    assert!(
+        matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(why) if why.contains("orders-2"))
+    );
 
     let mut observed = rolling(["old", "old", "new"]);
     observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2])]));
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(why) if why.contains("1 of 1 shards")));
+    assert!(
+        matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(why) if why.contains("1 of 1 shards"))
+    );
 }
 
 #[test]
@@ -83,7 +93,7 @@ fn a_broker_that_cannot_start_is_replaced_without_being_asked() {
     let mut observed = rolling(["new", "new", "old"]);
     observed.brokers.insert(2, Err("image cannot be pulled".to_owned()));
     unready(&mut observed, 2);
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(2));
 }
 
 #[test]
@@ -93,11 +103,15 @@ fn one_that_cannot_start_gets_what_others_serve_with_whoever_else_is_away() {
     crash(&mut observed, 2);
     unready(&mut observed, 1);
     observed.brokers.remove(&1);
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2), "each waits for the other for ever");
+    assert_eq!(
+        decide(&three(), &observed, Gate::Open, MUCH_LATER),
+        Restart::Replace(2),
+        "each waits for the other for ever"
+    );
     // Or the machine is silent, and Kubernetes does not know whether it is off.
     let Some(pod) = observed.pods.get_mut(&1) else { panic!("there is no pod 1") };
     pod.metadata.deletion_timestamp = serde_json::from_value(serde_json::json!("2026-11-22T12:00:00Z")).unwrap();
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(2));
 }
 
 #[test]
@@ -113,11 +127,78 @@ fn one_that_no_machine_takes_waits_for_no_lost_volume_which_waits_for_it() {
     for serving in ["new", "old"] {
         let mut observed = rolling([serving; 3]);
         observed.pods.extend([(3, unplaced("new")), (4, unplaced("bad"))]);
-        assert!(matches!(decide(&five, &observed, Gate::Open), Restart::Wait(_)));
+        assert!(matches!(decide(&five, &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
         let lost = OnLostMachine { hosts: vec!["worker-3".to_owned()], waiting_since: SINCE.parse().unwrap() };
         observed.lost_volumes.insert(3, lost);
-        assert_eq!(decide(&five, &observed, Gate::Open), Restart::Replace(4), "each waits for the other for ever");
+        assert_eq!(
+            decide(&five, &observed, Gate::Open, MUCH_LATER),
+            Restart::Replace(4),
+            "each waits for the other for ever"
+        );
     }
+}
+
+const HANGS_SINCE: &str = "2026-11-22T12:00:00Z";
+
+fn hanging(revision: &str) -> Pod {
+    let pod = serde_json::json!({"metadata": {"labels": {"controller-revision-hash": revision}},
+        "status": {"conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": HANGS_SINCE}]}});
+    serde_json::from_value(pod).unwrap()
+}
+
+/// Three brokers of five serve with the first revision. The volume of orders-3, whose pod is of the second, went with its
+/// machine, and orders-4 hangs with the third. A shard of these two and orders-0 is in sync on those nodes.
+fn one_lost_and_one_hanging([serving, lost, hangs]: [&str; 3], in_sync: &[u64]) -> Observed {
+    let mut observed = rolling([serving; 3]);
+    observed.pods.extend([(3, hanging(lost)), (4, hanging(hangs))]);
+    let (hosts, waiting_since) = (vec!["worker-3".to_owned()], HANGS_SINCE.parse().unwrap());
+    observed.lost_volumes.insert(3, OnLostMachine { hosts, waiting_since });
+    let mut seen = view(vec![shard(1, &[1, 4, 5], in_sync)]);
+    let pattern = seen.nodes.first().cloned().unwrap();
+    seen.nodes.push(NodeView { id: 4, ordinal: 3, reachable: false, ..pattern.clone() });
+    seen.nodes.push(NodeView { id: 5, ordinal: 4, ..pattern });
+    observed.view = Some(seen);
+    observed
+}
+
+fn of_five(observed: &Observed, now: Timestamp) -> Restart {
+    decide(&cluster("{replicas: 5, storage: {size: 1Gi}}"), observed, Gate::Open, now)
+}
+
+#[test]
+fn one_that_has_hung_for_long_waits_for_no_lost_volume_which_waits_for_it() {
+    let (early, late) = ("2026-11-22T12:10:00Z".parse().unwrap(), "2026-11-22T12:10:01Z".parse().unwrap());
+    // The spec was set back, or to something else.
+    for revisions in [["new", "new", "bad"], ["old", "new", "bad"], ["old", "old", "bad"]] {
+        // The shard has no leader, or one without a majority.
+        for in_sync in [&[][..], &[1]] {
+            let observed = one_lost_and_one_hanging(revisions, in_sync);
+            assert!(matches!(of_five(&observed, early), Restart::Wait(_)), "it may only be starting");
+            assert_eq!(of_five(&observed, late), Restart::Replace(4), "each waits for the other for ever");
+        }
+    }
+}
+
+#[test]
+fn one_that_a_lost_volume_waits_for_is_left_alone_where_a_shard_goes_on_thanks_to_it() {
+    let mut observed = one_lost_and_one_hanging(["new", "new", "bad"], &[1, 5]);
+    assert!(matches!(of_five(&observed, MUCH_LATER), Restart::Wait(_)));
+    observed.view = None;
+    assert!(matches!(of_five(&observed, MUCH_LATER), Restart::Wait(_)), "nobody says that none does");
+}
+
+#[test]
+fn one_that_a_lost_volume_waits_for_is_no_second_one_to_get_what_has_not_been_seen_to_run() {
+    let waits = |observed: &Observed| matches!(of_five(observed, MUCH_LATER), Restart::Wait(_));
+    assert!(waits(&one_lost_and_one_hanging(["old", "new", "old"], &[])), "it may be opening a long journal");
+
+    let mut observed = one_lost_and_one_hanging(["old", "new", "bad"], &[]);
+    observed.stateful_set.as_mut().unwrap().spec.get_or_insert_default().replicas = Some(5);
+    observed.brokers.remove(&2);
+    observed.pods.remove(&2);
+    assert!(waits(&observed), "the first one is being made anew");
+    observed.pods.insert(2, hanging("new"));
+    assert!(waits(&observed), "the first one does not serve with it");
 }
 
 #[test]
@@ -138,7 +219,11 @@ fn where_none_serves_nobody_waits_for_a_broker_whose_machine_is_away() {
         let Some(pod) = silent.pods.get_mut(&1) else { panic!("there is no pod 1") };
         pod.metadata.deletion_timestamp = serde_json::from_value(serde_json::json!(SINCE)).unwrap();
         for mut observed in [gone, silent] {
-            assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2), "none ever serves again");
+            assert_eq!(
+                decide(&three(), &observed, Gate::Open, MUCH_LATER),
+                Restart::Replace(2),
+                "none ever serves again"
+            );
             // It hangs, or no machine takes it.
             unready(&mut observed, 2);
             assert_eq!(where_none_serves(&observed, MUCH_LATER), Some(first));
@@ -154,10 +239,10 @@ fn who_is_being_emptied_and_cannot_start_gets_what_mends_it() {
         seen.nodes[2].draining = true;
         Observed { view: Some(seen), ..rolling(["new", "new", "old"]) }
     };
-    assert_eq!(decide(&two, &emptying(&[2, 3]), Gate::Open), Restart::None, "it goes soon");
+    assert_eq!(decide(&two, &emptying(&[2, 3]), Gate::Open, MUCH_LATER), Restart::None, "it goes soon");
     let mut observed = emptying(&[]);
     crash(&mut observed, 2);
-    assert_eq!(decide(&two, &observed, Gate::Open), Restart::Replace(2), "what it holds never moves");
+    assert_eq!(decide(&two, &observed, Gate::Open, MUCH_LATER), Restart::Replace(2), "what it holds never moves");
 }
 
 #[test]
@@ -166,33 +251,35 @@ fn one_that_starts_again_is_left_alone_while_the_last_one_is_not_back() {
     let mut observed = rolling(["old", "old", "new"]);
     observed.brokers.insert(2, Err("image cannot be pulled".to_owned()));
     unready(&mut observed, 2);
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)));
+    assert!(matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
     // The process of another one ended, and is there again: with its data, and as what it was.
     starting(&mut observed, 1);
-    let Restart::Wait(why) = decide(&three(), &observed, Gate::Open) else { panic!("the majority is lost for good") };
+    let Restart::Wait(why) = decide(&three(), &observed, Gate::Open, MUCH_LATER) else {
+        panic!("the majority is lost for good")
+    };
     assert!(why.starts_with("orders-2 has what the spec asks for, and does not serve yet; orders-1 "), "{why}");
-    assert_eq!(decide(&three(), &observed, Gate::Approval), Restart::Hold);
+    assert_eq!(decide(&three(), &observed, Gate::Approval, MUCH_LATER), Restart::Hold);
     // It runs, and does not get on: that is no better.
     starting(&mut observed, 2);
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)));
+    assert!(matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
     // The spec was set right since, and nobody has that yet.
     for pod in observed.pods.values_mut() {
         pod.labels_mut().insert("controller-revision-hash".to_owned(), "bad".to_owned());
     }
     observed.brokers.insert(1, Ok(node(1, Phase::Serving, Some("c"))));
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(2));
 }
 
 #[test]
 fn one_that_starts_again_is_left_alone_where_the_others_cannot_do_without_it() {
     let mut observed = rolling(["old", "old", "old"]);
     starting(&mut observed, 1);
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(1));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(1));
     observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2])]));
-    let decided = decide(&three(), &observed, Gate::Open);
+    let decided = decide(&three(), &observed, Gate::Open, MUCH_LATER);
     assert!(matches!(&decided, Restart::Wait(why) if why.starts_with("orders-1 is starting")), "{decided:?}");
     observed.view = None;
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)));
+    assert!(matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
 }
 
 #[test]
@@ -200,12 +287,15 @@ fn where_no_broker_can_start_one_after_the_other_gets_what_mends_it() {
     let mut observed = rolling(["old", "old", "old"]);
     (0..3).for_each(|ordinal| crash(&mut observed, ordinal));
     observed.view = None;
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(0));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(0));
     let Some(pod) = observed.pods.get_mut(&0) else { panic!("there is no pod 0") };
     pod.labels_mut().insert("controller-revision-hash".to_owned(), "new".to_owned());
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)), "it is not seen to run yet");
+    assert!(
+        matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)),
+        "it is not seen to run yet"
+    );
     starting(&mut observed, 0);
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(1));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(1));
 }
 
 #[test]
@@ -213,7 +303,7 @@ fn where_none_has_served_for_long_nobody_waits_for_one_that_hangs() {
     let mut observed = rolling(["old", "old", "new"]);
     (0..3).for_each(|ordinal| starting(&mut observed, ordinal));
     observed.view = None;
-    assert!(matches!(decide(&three(), &observed, Gate::Open), Restart::Wait(_)));
+    assert!(matches!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Wait(_)));
     assert_eq!(where_none_serves(&observed, MUCH_LATER), Some(0));
     observed.brokers.insert(2, Err("connection refused".to_owned()));
     assert_eq!(where_none_serves(&observed, MUCH_LATER), None, "what they would get does not run");
@@ -228,14 +318,14 @@ fn before_there_is_a_cluster_nobody_is_needed() {
     observed.brokers.clear();
     observed.view = None;
     observed.resource = Some(resource("{storage: {size: 1Gi}}"));
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(0));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(0));
 }
 
 #[test]
 fn a_queue_with_one_mirror_does_not_keep_brokers_from_being_restarted_for_ever() {
     let mut observed = rolling(["new", "new", "old"]);
     observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3]), shard(2, &[3], &[3])]));
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Replace(2));
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(2));
 }
 
 #[test]
@@ -243,9 +333,9 @@ fn who_has_what_nobody_else_has_is_not_restarted_once_its_volume_was_deleted() {
     let mut observed = rolling(["new", "new", "old"]);
     let Some(claim) = observed.claims.get_mut(&2) else { panic!("there is no claim 2") };
     claim.metadata.deletion_timestamp = serde_json::from_value(serde_json::json!("2026-11-22T12:00:00Z")).unwrap();
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::Ask(2), "the others fill it again");
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Ask(2), "the others fill it again");
     observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3]), shard(2, &[3], &[3])]));
-    let decided = decide(&three(), &observed, Gate::Open);
+    let decided = decide(&three(), &observed, Gate::Open, MUCH_LATER);
     let waits = matches!(&decided, Restart::Wait(why) if why.starts_with("somebody deleted data-orders-2"));
     assert!(waits, "the operator deletes what was confirmed: {decided:?}");
 }
@@ -256,7 +346,7 @@ fn a_change_that_the_controller_has_not_seen_restarts_nothing_yet() {
     if let Some(set) = &mut observed.stateful_set {
         set.metadata.generation = Some(8);
     }
-    assert_eq!(decide(&three(), &observed, Gate::Open), Restart::None);
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::None);
 }
 
 #[test]
@@ -271,7 +361,7 @@ fn a_retained_volume_that_was_deleted_is_not_taken_for_empty_before_its_cluster_
         (0..3).for_each(|ordinal| crash(&mut observed, ordinal));
         let claim = json!({"metadata": {"creationTimestamp": claimed, "deletionTimestamp": after}});
         observed.claims.insert(2, from_value(claim).unwrap());
-        decide(&three(), &observed, Gate::Open)
+        decide(&three(), &observed, Gate::Open, MUCH_LATER)
     };
     let waits = |decided: Restart| matches!(decided, Restart::Wait(why) if why.starts_with("somebody deleted"));
     assert!(waits(decided(before, json!({"clusterId": "c", "time": after}))), "a cluster was found");
