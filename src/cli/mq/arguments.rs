@@ -35,7 +35,7 @@ pub enum Command {
         #[command(flatten)]
         output: Output,
     },
-    /// Shows the topics and their queues.
+    /// Shows the Topics with their queues and partitions; not the queues that only clients have declared.
     Topics {
         /// Only those of this MessageQueue.
         name: Option<String>,

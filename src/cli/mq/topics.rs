@@ -1,4 +1,4 @@
-//! Topics and their queues as a table. Pure.
+//! Topics with their queues and partitions as a table. Pure.
 
 use ferrymq_api::{ConditionType, Topic};
 use kube::ResourceExt;
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::table::Table;
 
-/// A queue of a topic, or a topic that has none. Also what `-o json` prints: fields are only ever added.
+/// A queue or a partition of a topic, or a topic that has none. Also what `-o json` prints: fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
@@ -17,6 +17,7 @@ pub(crate) struct Row {
     /// Why it is not ready.
     pub(crate) message: String,
     pub(crate) queue: Option<String>,
+    /// None where it is not known: people delete what looks empty.
     pub(crate) messages: Option<i64>,
     pub(crate) consumers: Option<i32>,
     /// The number of the broker that leads it.
@@ -30,9 +31,12 @@ impl Row {
 
     fn of(topic: &Topic) -> Vec<Self> {
         let status = topic.status.clone().unwrap_or_default();
-        let ready = status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str());
-        let is_ready = ready.is_some_and(|ready| ready.status == "True");
-        let message = match ready {
+        let condition = |kind: ConditionType| status.conditions.iter().find(|it| it.type_ == kind.as_str());
+        let says = |kind: ConditionType, word: &str| condition(kind).is_some_and(|it| it.status == word);
+        let is_ready = says(ConditionType::Ready, "True");
+        // While the operator is stuck, or has no word of the brokers, the status keeps what was counted last.
+        let is_current = !says(ConditionType::Stalled, "True") && !says(ConditionType::Replicated, "Unknown");
+        let message = match condition(ConditionType::Ready) {
             _ if is_ready => String::new(),
             Some(ready) => format!("{}: {}", ready.reason, ready.message),
             None => "no operator has looked at it yet".to_owned(),
@@ -43,21 +47,25 @@ impl Row {
             ready: is_ready,
             message,
             queue: None,
-            messages: status.messages,
-            consumers: status.consumers,
+            messages: status.messages.filter(|_| is_current),
+            consumers: status.consumers.filter(|_| is_current),
             leader: None,
         };
-        if status.queues.is_empty() {
+        if status.queues.is_empty() && status.partitions.is_empty() {
             return vec![whole];
         }
-        let row = |queue: ferrymq_api::TopicQueueStatus| Self {
-            queue: Some(queue.name),
-            messages: Some(queue.messages),
-            consumers: Some(queue.consumers),
-            leader: queue.leader,
-            ..whole.clone()
+        let row = |queue: ferrymq_api::TopicQueueStatus| {
+            // Only a leader counts: without one the status says 0.
+            let leader = queue.leader.filter(|_| is_current);
+            Self {
+                queue: Some(queue.name),
+                messages: leader.map(|_| queue.messages),
+                consumers: leader.map(|_| queue.consumers),
+                leader,
+                ..whole.clone()
+            }
         };
-        status.queues.into_iter().map(row).collect()
+        status.queues.into_iter().chain(status.partitions).map(row).collect()
     }
 }
 
@@ -115,6 +123,28 @@ orders   order-created  yes    audit     0         2          1
 orders   lost           no     -         -         -          -       ClusterNotFound: there is no MessageQueue orders
 ";
         assert_eq!(draw(&rows), expected);
+    }
+
+    #[test]
+    fn partitions_have_lines_beside_the_queues() {
+        let one =
+            |name: &str, messages: i64| json!([{"name": name, "messages": messages, "consumers": 0, "leader": 1}]);
+        let rows = Row::all(&[topic("visits", json!({"queues": one("audit", 0), "partitions": one("visits-0", 9)}))]);
+        let shown: Vec<_> = rows.iter().map(|row| (row.queue.as_deref(), row.messages)).collect();
+        assert_eq!(shown, [(Some("audit"), Some(0)), (Some("visits-0"), Some(9))]);
+    }
+
+    #[test]
+    fn what_is_not_counted_now_does_not_look_empty() {
+        for (kind, status, leader) in
+            [("Stalled", "True", Some(1)), ("Replicated", "Unknown", Some(1)), ("Replicated", "False", None)]
+        {
+            let condition = json!({"type": kind, "status": status, "reason": "Any", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z"});
+            let queue = json!({"name": "audit", "messages": 0, "consumers": 0, "leader": leader});
+            let rows = Row::all(&[topic("visits", json!({"conditions": [condition], "queues": [queue]}))]);
+            assert_eq!((rows[0].messages, rows[0].consumers, rows[0].leader), (None, None, None), "{kind}={status}");
+        }
     }
 
     #[test]
