@@ -74,6 +74,9 @@ pub enum Command {
         no_wait: bool,
     },
     /// Takes a broker that was emptied out of the cluster, for good; it is to be stopped then.
+    ///
+    /// Ask a broker that stays. Waits until the one that goes has no vote any more; ends with 1 where that is not so within
+    /// 30 seconds, and it must run on then.
     Remove {
         /// The broker's ordinal: 2 for `orders-2`.
         ordinal: u32,

@@ -8,6 +8,8 @@ use super::CtlError;
 
 /// How often the broker is asked how far it is.
 const ASK_EVERY: Duration = Duration::from_millis(500);
+/// How long it is waited for a broker that was removed to lose its vote.
+pub(super) const LEAVES_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(client: &Client, ordinal: u32, undo: bool, no_wait: bool) -> Result<String, CtlError> {
     client.drain(&Draining { ordinal, draining: !undo }).await?;
@@ -53,7 +55,20 @@ fn progress(node: &NodeView, shards: &[ShardView]) -> String {
     format!("broker {} still holds {} shards, and leads {} of them{waits}", node.ordinal, node.replicas, node.leaders)
 }
 
-pub(super) async fn remove(client: &Client, ordinal: u32) -> Result<String, CtlError> {
+pub(super) async fn remove(client: &Client, ordinal: u32, patience: Duration) -> Result<String, CtlError> {
     client.remove_node(&NodeRemoval { ordinal }).await?;
+    // It is listed for as long as it votes in the catalogue, and to end that may take its vote.
+    let left = async {
+        while !client.cluster().await.is_ok_and(|cluster| cluster.nodes.iter().all(|node| node.ordinal != ordinal)) {
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    };
+    if tokio::time::timeout(patience, left).await.is_err() {
+        // One that is asked about itself may never hear that it has left.
+        return Err(CtlError::Call(format!(
+            "broker {ordinal} is being removed, and may still vote in the catalogue: keep it running, bring back brokers that \
+             are away, and type `ferrymq ctl remove {ordinal}` again, at a broker that stays"
+        )));
+    }
     Ok(format!("broker {ordinal} is none of this cluster any more; stop it, and do not start it with its data again\n"))
 }

@@ -118,7 +118,7 @@ pub async fn run(arguments: &Arguments) -> Result<Answer, CtlError> {
         }
         Command::HandOver => hand_over(&client()?).await?.into(),
         Command::Drain { ordinal, undo, no_wait } => drain::run(&client()?, *ordinal, *undo, *no_wait).await?.into(),
-        Command::Remove { ordinal } => drain::remove(&client()?, *ordinal).await?.into(),
+        Command::Remove { ordinal } => drain::remove(&client()?, *ordinal, drain::LEAVES_WITHIN).await?.into(),
         Command::GiveUp { shard, yes } => give_up::run(&client()?, *shard, *yes).await?.into(),
         Command::Recover { yes } => recover::run(&client()?, *yes).await?.into(),
         Command::Form { file } => form(&client()?, file).await?.into(),

@@ -4,6 +4,7 @@ use std::{
     fs,
     path::Path,
     sync::{Arc, mpsc},
+    time::Duration,
 };
 
 use clap::Parser;
@@ -27,15 +28,23 @@ fn typed(line: &str) -> Arguments {
 
 /// A broker that gives one answer, and the configuration file that leads there.
 async fn broker(folder: &Path, status: &str, body: &str) -> String {
+    broker_of_many(folder, status, &[body]).await
+}
+
+/// The same for several answers, one after the other.
+async fn broker_of_many(folder: &Path, status: &str, bodies: &[&str]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let head = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length");
+    let answers: Vec<String> = bodies.iter().map(|body| format!("{head}: {}\r\n\r\n{body}", body.len())).collect();
     tokio::spawn(async move {
-        let (mut socket, _) = listener.accept().await.unwrap();
-        let mut request = vec![0; 4096];
-        let count = socket.read(&mut request).await.unwrap();
-        assert!(String::from_utf8_lossy(&request[..count]).contains("authorization: Bearer secret\r\n"));
-        socket.write_all(answer.as_bytes()).await.unwrap();
+        for answer in answers {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut request = vec![0; 4096];
+            let count = socket.read(&mut request).await.unwrap();
+            assert!(String::from_utf8_lossy(&request[..count]).contains("authorization: Bearer secret\r\n"));
+            socket.write_all(answer.as_bytes()).await.unwrap();
+        }
     });
     let (config, token) = (folder.join("broker.json"), folder.join("token"));
     fs::write(&token, "secret\n").unwrap();
@@ -63,6 +72,23 @@ async fn a_cluster_is_shown_by_brokers_and_shards() {
          SHARD      HEALTHY  LEADER    VOTERS    IN SYNC\n\
          catalogue  yes      broker 0  broker 0  broker 0\n"
     );
+}
+
+#[tokio::test]
+async fn a_broker_that_is_removed_is_to_be_stopped_only_when_it_is_listed_no_more() {
+    let folder = tempfile::tempdir().unwrap();
+    let with = |nodes: &str| format!(r#"{{"clusterId":"c","messages":0,"queues":0,"shards":[],"nodes":[{nodes}]}}"#);
+    let listed =
+        with(r#"{"id":12,"ordinal":1,"uuid":"u-1","reachable":true,"leaders":0,"replicas":0,"draining":true}"#);
+
+    let config = broker_of_many(folder.path(), "200 OK", &["", listed.as_str()]).await;
+    let client = target::client(&typed(&format!("remove 1 --config {config}"))).unwrap();
+    let told = drain::remove(&client, 1, Duration::from_millis(100)).await.unwrap_err().to_string();
+    assert!(told.contains("keep it running"), "{told}");
+
+    let config = broker_of_many(folder.path(), "200 OK", &["", listed.as_str(), with("").as_str()]).await;
+    let answer = run(&typed(&format!("remove 1 --config {config}"))).await.unwrap();
+    assert!(answer.text.contains("stop it"), "{}", answer.text);
 }
 
 #[tokio::test]
