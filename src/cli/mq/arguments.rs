@@ -55,7 +55,7 @@ pub enum Command {
     },
     /// Shows a cluster until there is nothing to do: restarts, brokers that are emptied, mirrors that catch up.
     ///
-    /// Ends with 0 then, and with 1 where the cluster needs a person.
+    /// Ends with 0 then, also where it names what is not good, and with 1 where the cluster is stalled.
     Follow {
         /// The MessageQueue.
         name: String,

@@ -8,7 +8,7 @@ use crate::mq::{
     Ended, PluginError,
     access::Access,
     paint::Paint,
-    status::{bar, draw},
+    status::{bar, concerns, draw, next},
     view::{Next, View},
     write,
 };
@@ -30,7 +30,7 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
             format!("{}{}", draw(&view, paint), emptied.draw())
         } else {
             // Where nobody looks, a line that says something new is worth more than a picture.
-            line(&view, &emptied)
+            line(&view, &emptied, paint)
         };
         if picture != shown {
             write(out, &if paint.is_on() { format!("{CLEAR}{picture}") } else { picture.clone() })?;
@@ -38,6 +38,7 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
         }
         match &view.next {
             Next::Person(_) => return Ok(Ended::Stalled),
+            // Concerns fail no script that follows a rollout: a gap in the archive may be much older than that.
             // A cluster that is paused moves shards none the less, where a broker is emptied.
             _ if view.is_settled() && !emptied.is_under_way() => return Ok(Ended::Well),
             _ => tokio::time::sleep(EVERY).await,
@@ -45,13 +46,10 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
     }
 }
 
-fn line(view: &View, emptied: &Emptied) -> String {
-    let what = match &view.next {
-        Next::Unseen(what) | Next::Operator(what) | Next::Choice(what) => what.clone(),
-        Next::Person(what) => format!("waits for you: {what}"),
-        Next::Nobody => "there is nothing to do".to_owned(),
-    };
-    format!("{}/{}: {what}\n{}", view.namespace, view.name, emptied.draw())
+fn line(view: &View, emptied: &Emptied, paint: Paint) -> String {
+    // Those that are left at the end: on the way, most only repeat what goes on.
+    let left = if view.is_settled() { concerns(view, paint) } else { String::new() };
+    format!("{left}{}/{}: {}\n{}", view.namespace, view.name, next(view, paint), emptied.draw())
 }
 
 /// Brokers that are being emptied: what each held when it was first seen so, and what it holds now.
@@ -118,7 +116,27 @@ mod tests {
 
     #[test]
     fn where_nobody_looks_a_line_says_what_goes_on() {
-        let said = line(&View::of(&catching_up()), &Emptied::default());
+        let said = line(&View::of(&catching_up()), &Emptied::default(), Paint::PLAIN);
         assert!(said.starts_with("shop/orders: all 3 brokers serve; 4 of 13 shards miss mirrors"), "{said}");
+    }
+
+    #[test]
+    fn what_is_not_good_is_said_at_the_end() {
+        let mut cluster = catching_up();
+        let conditions = &mut cluster.status.as_mut().unwrap().conditions;
+        (conditions[0].status, conditions[1].status) = ("True".to_owned(), "False".to_owned());
+        let said = line(&View::of(&cluster), &Emptied::default(), Paint::PLAIN);
+        assert_eq!(said, "shop/orders: there is nothing to do\n");
+
+        let storage = &mut cluster.status.as_mut().unwrap().conditions[3];
+        (storage.type_, storage.status) = ("StorageReady".to_owned(), "False".to_owned());
+        (storage.reason, storage.message) = ("VolumeGoing".to_owned(), "somebody deleted data-orders-1".to_owned());
+        let view = View::of(&cluster);
+        assert!(view.is_settled());
+        assert_eq!(
+            line(&view, &Emptied::default(), Paint::PLAIN),
+            "not good  StorageReady=False VolumeGoing: somebody deleted data-orders-1\n\
+             shop/orders: there is nothing to do for the operator; what is not good may need you\n"
+        );
     }
 }

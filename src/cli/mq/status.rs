@@ -26,11 +26,18 @@ pub(crate) fn draw(view: &View, paint: Paint) -> String {
     if let Some(plan) = &view.plan {
         text.push_str(&format!("restarts  {}\n", plan.restarts.join(", ")));
     }
+    text.push_str(&concerns(view, paint));
+    text.push_str(&format!("next      {}\n", next(view, paint)));
+    text
+}
+
+/// What is not as it should be, a line each.
+pub(crate) fn concerns(view: &View, paint: Paint) -> String {
+    let mut text = String::new();
     for concern in &view.concerns {
         let what = format!("{}={} {}", concern.condition, concern.status, concern.reason);
         text.push_str(&format!("not good  {}: {}\n", paint.warned(&what), concern.message));
     }
-    text.push_str(&format!("next      {}\n", next(&view.next, paint)));
     text
 }
 
@@ -101,12 +108,14 @@ fn of_shards(shards: &ShardSummary, paint: Paint) -> String {
     format!("{}  {}", bar(shards.healthy, shards.total), parts.join(", "))
 }
 
-fn next(next: &Next, paint: Paint) -> String {
-    match next {
+/// What comes next, in words.
+pub(crate) fn next(view: &View, paint: Paint) -> String {
+    match &view.next {
         Next::Unseen(what) => paint.warned(what),
         Next::Person(what) => paint.bad(&format!("waits for you: {what}")),
         Next::Operator(what) | Next::Choice(what) => what.clone(),
-        Next::Nobody => paint.good("there is nothing to do"),
+        Next::Nobody if view.concerns.is_empty() => paint.good("there is nothing to do"),
+        Next::Nobody => paint.warned("there is nothing to do for the operator; what is not good may need you"),
     }
 }
 

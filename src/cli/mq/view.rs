@@ -65,7 +65,7 @@ pub(crate) enum Next {
     Operator(String),
     /// There is nothing to do now, but something that somebody may want to do, or that waits for its time.
     Choice(String),
-    /// There is nothing to do.
+    /// The operator has nothing to do, and waits for nobody; there may be concerns all the same.
     Nobody,
 }
 
@@ -102,7 +102,7 @@ impl View {
         }
     }
 
-    /// There is nothing to do, for anybody.
+    /// The operator has come as far as it goes by itself, and is not stalled.
     pub(crate) fn is_settled(&self) -> bool {
         matches!(self.next, Next::Nobody | Next::Choice(_))
     }
