@@ -53,6 +53,14 @@ groups:
           summary: "Data of {{ $labels.namespace }}/{{ $labels.pod }} is {{ $labels.fault }}"
           description: "Scrubbing has found that, and the broker has not put it right by itself. It serves on, and ends when that place is read. Its log says where it is."
           runbook_url: RUNBOOK#scrubbing-has-found-a-fault
+      # Looks back, and does not wait: a broker is often filled anew within minutes, before any other alert fires.
+      - alert: FerryMQDataSetAside
+        expr: max_over_time(ferrymq_data_damaged[1h]) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Data of {{ $labels.namespace }}/{{ $labels.pod }} was set aside"
+          description: "The broker has found damage within the last hour, or is still being filled anew after that. Its disk may be failing, and what was set aside takes room."
+          runbook_url: RUNBOOK#data-was-set-aside
       - alert: FerryMQBacklogGrows
         expr: |-
           sum by (namespace, messagequeue) (ferrymq_messages_ready)

@@ -1961,6 +1961,16 @@ spec:
       for: 15m
       labels:
         severity: warning
+    - alert: FerryMQDataSetAside
+      annotations:
+        description: The broker has found damage within the last hour, or is still being
+          filled anew after that. Its disk may be failing, and what was set aside takes
+          room.
+        runbook_url: https://runbooks.example/ferrymq#data-was-set-aside
+        summary: Data of {{ $labels.namespace }}/{{ $labels.pod }} was set aside
+      expr: max_over_time(ferrymq_data_damaged[1h]) == 1
+      labels:
+        severity: warning
     - alert: FerryMQBacklogGrows
       annotations:
         description: '{{ $value }} messages wait, more than twice as many as an hour
