@@ -123,7 +123,7 @@ impl Archiver {
     }
 
     /// What changes as long as one of these gets on. Others wait for that: for their turn, or for the log behind it.
-    pub(super) fn progress(&self) -> u64 {
+    pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 

@@ -105,21 +105,22 @@ impl Counted {
     }
 }
 
-/// Since when a disk is full for what is not archived, and from which entries on the groups have been held all that time. It goes by
-/// those, as only a leader hears what the archive answers, and one that hangs answers nothing.
+/// Since when a disk is full for what is not archived, and how far archiving has been all that time. It goes by the entries from
+/// which groups are held, as only a leader hears what the archive answers, and one that hangs answers nothing; and by the progress
+/// of bases, as a log waits for the one that ends its gap, and would have the next gap behind it.
 #[derive(Default)]
 struct Standstill(Option<(Instant, Vec<u64>)>);
 
 impl Standstill {
     /// Notes how it is now; gives whether it has been so for too long.
-    fn is_too_long(&mut self, groups: &[Held], store: &Store, now: Instant) -> bool {
+    fn is_too_long(&mut self, groups: &[Held], progress: u64, store: &Store, now: Instant) -> bool {
         if !store.is_short_for_what_is_held() {
             self.0 = None;
             return false;
         }
-        let held_from: Vec<u64> = groups.iter().map(Held::held_from).collect();
-        let since = self.0.take().filter(|(_, before)| *before == held_from).map_or(now, |(since, _)| since);
-        self.0 = Some((since, held_from));
+        let how_far: Vec<u64> = groups.iter().map(Held::held_from).chain([progress]).collect();
+        let since = self.0.take().filter(|(_, before)| *before == how_far).map_or(now, |(since, _)| since);
+        self.0 = Some((since, how_far));
         now.duration_since(since) >= LONGEST_STANDSTILL
     }
 }
@@ -151,7 +152,7 @@ impl Inner {
             if counted.as_ref().is_some_and(is_fine) {
                 continue;
             }
-            let is_stuck = standstill.is_too_long(&groups, &self.store, Instant::now());
+            let is_stuck = standstill.is_too_long(&groups, archiver.progress(), &self.store, Instant::now());
             let held = bound(&groups, &archiver, is_stuck.then_some(&*self.store)).await;
             counted = Some(Counted { at: Instant::now(), held, appended });
         }
@@ -206,16 +207,19 @@ mod tests {
             group.propose(Bytes::from(vec![0xff_u8; 200 << 10])).await.unwrap().applied().await.unwrap();
         }
         let (groups, begun, mut standstill) = (node.held(), Instant::now(), Standstill::default());
-        let mut is_stuck = |turn: u32| standstill.is_too_long(&groups, &node.store, begun + LONGEST_STANDSTILL * turn);
-        assert!(!is_stuck(0) && !is_stuck(1), "there is room");
+        let mut is_stuck = |turn: u32, progress: u64| {
+            standstill.is_too_long(&groups, progress, &node.store, begun + LONGEST_STANDSTILL * turn)
+        };
+        assert!(!is_stuck(0, 0) && !is_stuck(1, 0), "there is room");
 
         disk.set_capacity(Some(disk.used()));
         until(|| node.store.is_short_of_space()).await;
-        assert!(!is_stuck(2), "it has only just begun");
+        assert!(!is_stuck(2, 0), "it has only just begun");
         group.hold_from(group.held_from() + 1).await.unwrap();
-        assert!(!is_stuck(3), "the archive has taken something");
+        assert!(!is_stuck(3, 0), "the archive has taken something");
+        assert!(!is_stuck(4, 1), "a base has got on");
         assert!(bound(&groups, &archiver, None).await > 4 << 20);
-        assert!(is_stuck(4));
+        assert!(is_stuck(5, 1));
         assert_eq!(node.store.clean_before(), 0);
         assert!(bound(&groups, &archiver, Some(&*node.store)).await < 1 << 20);
         assert!(node.store.clean_before() > 0);
