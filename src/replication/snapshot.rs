@@ -55,6 +55,14 @@ pub enum SnapshotError {
         /// The file.
         path: PathBuf,
     },
+    /// It is whole, and the log was purged beyond it: the entries between the two are gone.
+    #[error("snapshot {path} is too old: the log of its group is purged beyond it, up to entry {purged}")]
+    Stale {
+        /// The file.
+        path: PathBuf,
+        /// The last entry that the log has purged.
+        purged: u64,
+    },
     /// Its checksum is right, but it is of no known form.
     #[error("snapshot {path} cannot be understood; was it written by a newer version?")]
     Malformed {
@@ -71,7 +79,7 @@ impl SnapshotError {
     #[must_use]
     pub fn damage(&self) -> Option<Damage> {
         match self {
-            Self::Damaged { path, .. } | Self::Missing { path } => {
+            Self::Damaged { path, .. } | Self::Missing { path } | Self::Stale { path, .. } => {
                 Some(Damage { path: path.clone(), offset: 0, problem: self.to_string() })
             }
             Self::Read { .. } | Self::Malformed { .. } => None,
@@ -365,7 +373,10 @@ mod tests {
     use ferrymq_testkit::SimulatedDisk;
 
     use super::*;
-    use crate::{store::Store, types::StoredMembership};
+    use crate::{
+        store::Store,
+        types::{StoredMembership, log_id},
+    };
 
     /// A state for which there is no room, by what the disk says then.
     struct TooMuch(io::ErrorKind);
@@ -445,6 +456,27 @@ mod tests {
         disk.set_capacity(None);
         tokio::time::timeout(Duration::from_secs(30), written).await.unwrap().unwrap();
         assert!(!store.is_short_of_space());
+    }
+
+    /// As a copy leaves it that was made file by file. Its replica could apply nothing, and would end the node at each start.
+    #[tokio::test]
+    async fn a_snapshot_is_damage_where_its_log_is_purged_beyond_it() {
+        let disk = SimulatedDisk::new(1);
+        let options = Options { segment_bytes: 4096, ..Options::default() };
+        let open = || Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options);
+        let store = open().unwrap();
+        store.log(7).unwrap().begin_after(log_id(2, 9)).await.unwrap();
+        store.close();
+        drop(store);
+        let path = Path::new("/data/snapshots").join(name_of(7));
+        let open_with = |last_log_id: Option<LogId>| {
+            let meta = SnapshotMeta { last_log_id, last_membership: StoredMembership::default() };
+            write(&disk, &path, &meta, &Bytes::from_static(b"state")).unwrap();
+            open().map(|store| store.close())
+        };
+        open_with(Some(log_id(2, 10))).unwrap();
+        open_with(Some(log_id(2, 9))).unwrap();
+        assert_eq!(open_with(Some(log_id(2, 8))).unwrap_err().damage().unwrap().path, path);
     }
 
     /// Else a new node would begin with old states, whose messages were in the journal.

@@ -468,7 +468,8 @@ fn remove_forgotten(disk: &dyn Disk, directory: &Path, groups: &HashMap<GroupId,
     Ok(())
 }
 
-/// All snapshots, every byte of them checked, and the bytes of their files. None is missing that a log follows.
+/// All snapshots, every byte of them checked, and the bytes of their files. None is missing that a log follows, or ends before
+/// that begins: a log is purged only as far as a snapshot goes that is on the disk, and no earlier one takes the place of that.
 fn whole_snapshots(
     disk: &dyn Disk,
     directory: &Path,
@@ -476,14 +477,17 @@ fn whole_snapshots(
 ) -> Result<HashMap<GroupId, (Snapshot, u64)>, OpenError> {
     let names =
         disk.list(directory).map_err(|source| OpenError::Directory { directory: directory.to_owned(), source })?;
-    let mut whole = HashMap::new();
+    let mut whole: HashMap<GroupId, (Snapshot, u64)> = HashMap::new();
     for group in names.iter().filter_map(|name| snapshot::group_of(name)) {
         let read = snapshot::read(disk, &directory.join(snapshot::name_of(group)))?;
         whole.extend(read.map(|read| (group, read)));
     }
-    for group in groups.iter().filter(|(_, log)| log.purged().is_some()).map(|(group, _)| *group) {
-        if !whole.contains_key(&group) {
-            return Err(SnapshotError::Missing { path: directory.join(snapshot::name_of(group)) }.into());
+    // By indexes alone: the term of what was purged may be a guess.
+    for (group, purged) in groups.iter().filter_map(|(group, log)| Some((*group, log.purged()?.index))) {
+        let path = directory.join(snapshot::name_of(group));
+        let Some((found, _)) = whole.get(&group) else { return Err(SnapshotError::Missing { path }.into()) };
+        if found.meta.last_log_id.is_none_or(|last| last.index < purged) {
+            return Err(SnapshotError::Stale { path, purged }.into());
         }
     }
     Ok(whole)
