@@ -73,11 +73,6 @@ impl Leaders {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied()
     }
 
-    /// The term of that leader.
-    pub(super) fn term_of(&self, shard: u32) -> Option<u64> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).map(|(term, _)| *term)
-    }
-
     /// Counts changes.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()

@@ -377,7 +377,7 @@ impl Inner {
         let (mut room, mut took) = (if memory.try_take(ROOM_TO_GET) { ROOM_TO_GET } else { LITTLE }, false);
         loop {
             let call = move |again| {
-                let term = self.leaders.term_of(shard).unwrap_or(0);
+                let term = self.leaders.last_of(shard).map_or(0, |(term, _)| term);
                 encode(&Call::Get { shard, queue, number, again: again || took, room, term })
             };
             match self.ask_leader_or_again(shard, LONGEST_ANSWER, call).await? {
