@@ -73,7 +73,7 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
     // Of two that were made in one second, the one that has the name keeps it.
     if let Some(older) = observed.older.as_ref().filter(|_| !observed.link.as_ref().is_some_and(has_it)) {
         return Plan::Conflict(format!(
-            "topic {} of cluster {} belongs to the older Topic {older}; give this one another name, or delete one of them",
+            "topic {} of cluster {} belongs to the older Topic {older}; give this one another name, or delete it",
             topic.name, topic.cluster
         ));
     }
