@@ -4,7 +4,11 @@ use ferrymq_admin_api::{QueueView, TopicView};
 use ferrymq_api::{CheckedTopic, ConditionType, Reason, Topic, TopicQueueStatus, TopicStatus, condition};
 use kube::{Api, ResourceExt, api::PostParams, runtime::events::EventType};
 
-use crate::{context::Context, error::ReconcileError, topic::plan::Plan};
+use crate::{
+    context::Context,
+    error::ReconcileError,
+    topic::plan::{Plan, declaration},
+};
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
@@ -151,8 +155,11 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
         Plan::ClusterGoing(why) => waiting(Reason::ClusterGoing, why),
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
         Plan::Declare(_) => waiting(Reason::Progressing, "the broker is being told"),
-        Plan::Paused(Some(view)) => settled(topic, view, true),
-        Plan::Paused(None) => waiting(Reason::Paused, "the cluster is paused: nothing is changed until it is not"),
+        // A view is in sync with what the brokers were told last, which may be an earlier spec, or that of another resource.
+        Plan::Paused(Some(view)) if topic.is_some_and(|topic| view.declaration == declaration(topic)) => {
+            settled(topic, view, true)
+        }
+        Plan::Paused(_) => waiting(Reason::Paused, "the cluster is paused: nothing is changed until it is not"),
         Plan::Settled { view, .. } => settled(topic, view, false),
     }
 }
@@ -232,7 +239,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::fixture::{topic, topic_resource, topic_view};
+    use crate::{
+        cluster_state::{ClusterState, Formed},
+        fixture::{topic, topic_resource, topic_view},
+        links::Link,
+        topic::{dereference::Observed, plan::next},
+    };
 
     const SPEC: &str = "{cluster: orders, queues: [{name: payments}]}";
 
@@ -260,6 +272,26 @@ mod tests {
         assert_eq!(status.mirrors, Some(1));
         assert_eq!(says(&status, ConditionType::Replicated), ("False".to_owned(), "UnderReplicated".to_owned()));
         assert_eq!(says(&status, ConditionType::Ready).0, "True");
+    }
+
+    #[tokio::test]
+    async fn a_topic_of_a_paused_cluster_is_ready_only_where_the_brokers_have_its_spec() {
+        let paused = |view: TopicView| {
+            let cluster = ClusterState::Formed(Formed { brokers: 3, mirrors: Some(3), paused: true });
+            let observed = Observed { cluster, link: Some(Link::to_nobody(Some(view))), ..Observed::default() };
+            status(&next(&topic(SPEC), &observed))
+        };
+        let own = topic_view(&topic(SPEC));
+        assert_eq!(says(&paused(own.clone()), ConditionType::Ready).0, "True");
+        let earlier = topic_view(&topic("{cluster: orders, queues: [{name: invoices}]}"));
+        let mut anothers = own;
+        anothers.declaration.owner.uid = "of a resource that is no more".to_owned();
+        for view in [earlier, anothers] {
+            let status = paused(view);
+            assert_eq!(says(&status, ConditionType::Ready), ("False".to_owned(), "Paused".to_owned()));
+            assert_eq!(says(&status, ConditionType::InSync).0, "Unknown");
+            assert_eq!(status.messages, Some(7), "what the brokers have is counted all the same");
+        }
     }
 
     #[test]
