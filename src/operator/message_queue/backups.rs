@@ -211,7 +211,8 @@ fn summary_of(backups: &[Arc<Backup>]) -> Option<BackupSummary> {
     Some(BackupSummary {
         last: last.name_any(),
         last_time: Time(*last_time),
-        recoverable_from: Time(*oldest),
+        // It was completed somewhere within that second, and a restore to a time before that is refused.
+        recoverable_from: Time(oldest.saturating_add(Duration::from_secs(1)).unwrap_or(*oldest)),
         verified_time: verified.filter(|(_, good)| *good).map(|(at, _)| Time(at)).max_by_key(|time| time.0),
     })
 }
@@ -509,7 +510,8 @@ mod tests {
         let now = at("2026-11-26T03:00:00Z");
         assert_eq!(judge(&first, &observed, now)[0].reason, Reason::BackupCompleted);
         let before = summary(&first, &observed, None);
-        assert!(before.is_some());
+        let (last, from) = before.as_ref().map(|said| (said.last_time.0, said.recoverable_from.0)).unwrap();
+        assert_eq!(since(last, from), Duration::from_secs(1), "it can be restored only from the next second on");
         assert_eq!(judge(&second, &observed, now)[0].reason, Reason::NoBackup);
         assert!(summary(&second, &observed, before).is_none());
         // An earlier operator has made it.
