@@ -108,12 +108,14 @@ impl View {
     }
 }
 
-/// The conditions that are not as they should be; `Reconciling` is none, as it is what comes next.
+/// The conditions that are not as they should be; `Reconciling` is none, as it is what comes next; nor is `Serving`, as `Ready`
+/// says whether brokers are meant to serve.
 fn concerns(cluster: &MessageQueue) -> Vec<Concern> {
+    let neither = [ConditionType::Reconciling, ConditionType::Serving].map(ConditionType::as_str);
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let not_good = conditions.filter(|condition| {
         let good = if condition.type_ == ConditionType::Stalled.as_str() { "False" } else { "True" };
-        condition.type_ != ConditionType::Reconciling.as_str() && condition.status != good
+        !neither.contains(&condition.type_.as_str()) && condition.status != good
     });
     let concern = |condition: &k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition| Concern {
         condition: condition.type_.clone(),
@@ -190,6 +192,15 @@ pub(crate) mod tests {
         let concerns: Vec<&str> = view.concerns.iter().map(|concern| concern.condition.as_str()).collect();
         assert_eq!(concerns, ["Ready"]);
         assert!(matches!(&view.next, Next::Operator(what) if what.contains("broker 1 catches up")), "{:?}", view.next);
+    }
+
+    #[test]
+    fn a_cluster_that_was_stopped_on_purpose_is_no_concern() {
+        let mut cluster = catching_up();
+        let conditions = &mut cluster.status.as_mut().unwrap().conditions;
+        conditions[0].status = "True".to_owned();
+        (conditions[3].type_, conditions[3].status) = ("Serving".to_owned(), "False".to_owned());
+        assert!(View::of(&cluster).concerns.is_empty());
     }
 
     #[test]
