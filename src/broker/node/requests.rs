@@ -243,9 +243,9 @@ impl Inner {
         }
     }
 
-    /// Makes a queue in its shard, and waits until it is there.
-    pub(crate) async fn create_in_shard(&self, shard: u32, queue: QueueId) -> Result<(), Refusal> {
-        self.put_and_wait(shard, |commands| commands.create(queue)).await
+    /// Makes queues in their shard, and waits until they are there.
+    pub(crate) async fn create_in_shard(&self, shard: u32, queues: &[QueueId]) -> Result<(), Refusal> {
+        self.put_and_wait(shard, |commands| queues.iter().for_each(|queue| commands.create(*queue))).await
     }
 
     /// Puts commands into a shard, and waits until they have taken effect. They stay on their way where this is refused: who

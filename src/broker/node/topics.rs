@@ -7,6 +7,7 @@ use std::{
 };
 
 use ferrymq_core::{ExchangeKind, ExchangeName, LogDeclaration, QueueName, Refusal, RoutingKey};
+use ferrymq_queue::QueueId;
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
@@ -229,16 +230,22 @@ impl Inner {
         Ok(Ok(()))
     }
 
+    /// By one request to each shard, all at a time. Whoever asks waits some seconds only, and each attempt begins anew: with one
+    /// commit after the other, none would get to what comes behind this.
     async fn create_queues_of(&self, spec: &TopicSpec) -> Result<(), Refusal> {
-        let mut shards = BTreeSet::new();
+        let mut by_shard: BTreeMap<u32, Vec<QueueId>> = BTreeMap::new();
         for queue in self.queues_of_topic(spec)? {
-            if shards.insert(queue.shard) {
-                // What an earlier attempt has put may wait still, for a leader: no more is to gather behind it.
-                self.until_taken_effect(queue.shard).await?;
-            }
-            self.create_in_shard(queue.shard, queue.id).await?;
+            by_shard.entry(queue.shard).or_default().push(queue.id);
         }
-        Ok(())
+        let mut created = Vec::new();
+        for (shard, queues) in by_shard {
+            created.push(async move {
+                // What an earlier attempt has put may wait still, for a leader: no more is to gather behind it.
+                self.until_taken_effect(shard).await?;
+                self.create_in_shard(shard, &queues).await
+            });
+        }
+        try_join_all(created).await.map(|_| ())
     }
 
     /// The queues and partitions of a topic that are there.

@@ -69,7 +69,7 @@ impl Session {
         if !made {
             return self.declared_again(queue, &place).await;
         }
-        self.node.create_in_shard(shard, id).await?;
+        self.node.create_in_shard(shard, &[id]).await?;
         Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 })
     }
 

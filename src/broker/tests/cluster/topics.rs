@@ -495,3 +495,24 @@ async fn a_first_declaration_that_comes_after_the_removal_makes_no_topic() {
     })
     .await;
 }
+
+/// The operator cuts a declaration off after five seconds, and the next one begins anew.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn to_take_a_queue_out_of_a_topic_takes_no_sync_for_each_of_its_partitions() {
+    const PARTITIONS: u32 = 256;
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        let retention = LogDeclaration { age: None, bytes: None };
+        let log = Some(TopicLog { partitions: PARTITIONS.try_into().unwrap(), retention });
+        node.declare_topic(Topic { log, ..topic("life", &["paid"]) }, None).await.unwrap();
+        let syncs = || node.statistics().journal.syncs.buckets.iter().sum::<u64>();
+        let before = syncs();
+        node.declare_topic(Topic { log, ..topic("life", &[]) }, None).await.unwrap();
+        let taken = syncs() - before;
+        assert!(taken < u64::from(PARTITIONS), "{taken} syncs");
+        let gone = cluster.client(0).await.messages("paid").await;
+        assert!(matches!(gone, Err(Refusal::NotFound { .. })), "{gone:?}");
+    })
+    .await;
+}
