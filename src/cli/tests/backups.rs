@@ -13,6 +13,7 @@ use ferrymq_admin_api::{
     ArchiveConfiguration, ArchiveDestination, BackupRequest, BackupState, Client, Configuration, Formation, Listener,
     Member, NewUser, Protocol,
 };
+use ferrymq_archive::{Archive, ClusterRecord, Destination, Entry, LogPart, Place};
 use ferrymq_cli::ctl::{self, Answer, CtlError};
 use ferrymq_server::{Running, start};
 use lapin::{
@@ -357,4 +358,31 @@ async fn what_is_damaged_missing_or_locked_is_named_and_nothing_of_it_is_restore
     })
     .await
     .unwrap();
+}
+
+#[tokio::test]
+async fn an_earlier_cluster_is_not_verified_in_the_place_of_one_whose_record_cannot_be_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let destination = Destination::open(Place::Directory { path: folder.path().to_owned() }).unwrap();
+    let all = Archive::new(destination, "", None);
+    for (uid, began_at) in [("u1", 1), ("u2", 2)] {
+        let archive = all.of(&format!("shop/orders/{uid}"));
+        let record = ClusterRecord { cluster_id: uid.to_owned(), name: "orders".to_owned(), began_at };
+        archive.put_cluster(&record).await.unwrap();
+        let entries = vec![Entry { term: 1, time: 0, command: None }];
+        archive.put_log(LogPart { group: 0, first: 0, term_before: 0, entries }).await.unwrap();
+    }
+    let options = format!("--archive {} --cluster shop/orders", folder.path().display());
+    let verify = typed(&format!("backup verify {options}")).await.unwrap();
+    assert!(verify.text.starts_with("the archive of shop/orders/u2 is whole"), "{}", verify.text);
+
+    fs::remove_file(folder.path().join("shop/orders/u2/cluster")).unwrap();
+    let error = typed(&format!("backup verify {options}")).await.unwrap_err();
+    let told = "it is not known which of shop/orders/u1, shop/orders/u2 is the newest";
+    assert!(error.to_string().starts_with(told), "{error}");
+    for (uid, exit_code) in [("u1", 0), ("u2", 1)] {
+        assert_eq!(typed(&format!("backup verify {options}/{uid}")).await.unwrap().exit_code, exit_code);
+    }
+    let list = typed(&format!("backup list {options}")).await.unwrap();
+    assert!(!list.text.contains("is newer"), "{}", list.text);
 }

@@ -36,6 +36,7 @@ fn name_of(folder: &str) -> &str {
 }
 
 /// The clusters in the folder of an archive, or in all of it where it has none: by name, and of one name the newest first.
+/// One whose record cannot be read comes last, however old it is.
 pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, BackupError> {
     let top = archive.cluster();
     let mut folders = vec![top.to_owned()];
@@ -75,6 +76,13 @@ pub(in crate::ctl) async fn one(archive: &Archive) -> Result<(ArchivedCluster, O
     names.dedup();
     if names.len() > 1 {
         return Err(BackupError::Several { place: archive.destination().place().to_string(), there: names });
+    }
+    // It may be the newest, and the brokers restore none of them by that name.
+    if found.len() > 1
+        && let Some(why) = found.iter().find_map(|it| it.record.clone().err())
+    {
+        let there = found.iter().map(|it| it.archive.cluster().to_owned()).collect();
+        return Err(BackupError::NewestUnknown { why, there });
     }
     let others = found.split_off(1);
     let newest = found.remove(0);

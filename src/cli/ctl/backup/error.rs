@@ -64,6 +64,14 @@ pub enum BackupError {
         /// What there is.
         there: Vec<String>,
     },
+    /// Several have had the name, and of one it cannot be read when it began.
+    #[error("it is not known which of {} is the newest ({why}); name one by --cluster", there.join(", "))]
+    NewestUnknown {
+        /// What is wrong with its record.
+        why: String,
+        /// Their folders.
+        there: Vec<String>,
+    },
     /// There is no backup of this name.
     #[error(
         "the archive of {cluster} has no backup {name}; it has {}",
@@ -86,7 +94,7 @@ impl BackupError {
     /// What is in the archive is why, and not how it was looked at.
     pub(in crate::ctl) fn is_of_the_archive(&self) -> bool {
         match self {
-            Self::Empty { .. } | Self::NoCluster { .. } | Self::NoBackup { .. } => true,
+            Self::Empty { .. } | Self::NoCluster { .. } | Self::NewestUnknown { .. } | Self::NoBackup { .. } => true,
             Self::Read(error) => error.is_lost(),
             _ => false,
         }

@@ -50,9 +50,9 @@ async fn of_cluster(cluster: &ArchivedCluster, older: bool) -> Result<(String, b
     let mut text = format!("cluster {}", archive.cluster());
     if let Ok(record) = &cluster.record {
         text.push_str(&format!(", archived since {}", times::shown(Some(record.began_at))));
-    }
-    if older {
-        text.push_str("; one of this name above is newer");
+        if older {
+            text.push_str("; one of this name above is newer");
+        }
     }
     text.push_str(&format!("\n\n{}\n", table(&backups)));
     text.push_str(&reach.as_ref().map_or_else(String::new, moments));
