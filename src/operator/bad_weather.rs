@@ -346,6 +346,31 @@ async fn a_claim_that_is_not_bound_keeps_no_other_volume_from_growing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_volume_that_cannot_grow_keeps_no_other_one_from_growing() {
+    let fixed = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must \
+                 support resize";
+    let server = ApiServer::new(Weather::RefusesOne("persistentvolumeclaims/data-orders-0", refusal(403, fixed)));
+    for name in ["data-orders-0", "data-orders-1"] {
+        let claim = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name, "namespace": "shop", "uid": name},
+            "spec": {"resources": {"requests": {"storage": "512Mi"}}},
+            "status": {"phase": "Bound", "capacity": {"storage": "512Mi"}},
+        });
+        server.keep(&format!("/api/v1/namespaces/shop/persistentvolumeclaims/{name}"), claim);
+    }
+    server.keep_formed(|_| {});
+    under(&server, async {
+        sleep(MINUTE).await;
+        let claim = server.object("persistentvolumeclaims/data-orders-1").unwrap();
+        assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1Gi");
+        let (_, _, sentence) = says(&server, ConditionType::Stalled);
+        assert!(sentence.contains("data-orders-0 cannot grow to 1Gi"), "{sentence}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stateful_set_that_is_refused_keeps_no_volume_from_growing() {
     let denied = "admission webhook \"images.example\" denied the request: not from there";
     let server = ApiServer::new(Weather::RefusesOne("statefulsets/orders", refusal(400, denied)));

@@ -186,9 +186,8 @@ pub(crate) async fn grow(
         match context.refusals.attempt(&what, telling).await {
             Ok(()) => {}
             Err(Some(trouble)) if trouble.stalls => {
-                done.growth_refused = Some(format!("{name} cannot grow to {size}: {}", trouble.message));
-                // The others are of the same class.
-                return;
+                // The others may grow all the same: this one may have been made by hand, of another class or of none.
+                done.growth_refused.get_or_insert_with(|| format!("{name} cannot grow to {size}: {}", trouble.message));
             }
             Err(trouble) => done.setback = trouble.or(done.setback.take()),
         }
