@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use super::{
     MINUTE,
     api_server::{ApiServer, Weather},
-    condition, under,
+    condition, refusal, under,
 };
 use crate::names::{SCHEDULED_LABEL, VERIFY_ANNOTATION};
 
@@ -108,4 +108,35 @@ async fn no_backup_goes_for_one_that_only_the_watch_still_takes_for_good() {
         })
         .await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retention_goes_on_while_a_quota_refuses_the_next_backup() {
+    let quota = "exceeded quota: small, requested: count/backups.ferrymq.io=1";
+    let server = ApiServer::new(Weather::RefusesOne("shop/backups", refusal(403, quota)));
+    server.keep_formed(|cluster| {
+        cluster["spec"]["backup"] =
+            json!({"destination": {"volumeClaim": {"name": "a"}}, "schedule": "0 2 1 1 *", "retention": {"last": 1}});
+    });
+    for (name, day) in [("first", 23), ("second", 24)] {
+        let time = format!("2026-11-{day}T02:00:00Z");
+        let complete = json!({"type": "Complete", "status": "True", "reason": "BackupCompleted", "message": "",
+            "lastTransitionTime": time});
+        // By their labels they were due in 1970: the next one is, whatever the time is now.
+        let backup = json!({
+            "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
+            "metadata": {"name": name, "namespace": "shop", "uid": name, "creationTimestamp": time,
+                "labels": {SCHEDULED_LABEL: day.to_string()}},
+            "status": {"completionTime": time, "conditions": [complete]},
+        });
+        server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup);
+    }
+    under(&server, async {
+        sleep(MINUTE).await;
+        assert!(!server.has("backups/first"), "the quota stays full, and no backup is made any more");
+        assert!(server.has("backups/second"));
+        let (why, _, sentence) = condition(&server.cluster(), ConditionType::Stalled);
+        assert_eq!(why, Reason::QuotaExceeded.as_str(), "{sentence}");
+    })
+    .await;
 }

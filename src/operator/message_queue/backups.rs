@@ -41,6 +41,7 @@ pub(crate) async fn carry_out(
     let (Some(plan), Some(backups)) = (&cluster.backup, &observed.backups) else { return Ok(()) };
     let api = Api::<Backup>::namespaced(context.client.clone(), &cluster.namespace);
     let began = resource.creation_timestamp().map_or(now, |time| time.0);
+    let mut made = Ok(());
     if let Some(due) = due(plan, backups, began, now) {
         let backup = scheduled(cluster, due);
         let name = backup.name_any();
@@ -51,12 +52,13 @@ pub(crate) async fn carry_out(
             }
             // It is there, and the watch has yet to say so.
             Err(kube::Error::Api(status)) if status.code == 409 => {}
-            Err(source) => return Err(ReconcileError::Write { what: format!("Backup {name}"), source }),
+            Err(source) => made = Err(ReconcileError::Write { what: format!("Backup {name}"), source }),
         }
     }
-    drills::carry_out(resource, cluster, plan, backups, now, context).await?;
+    // What is refused holds up nothing behind it: the retention may make the room that a quota lacks.
+    let outcome = made.and(drills::carry_out(resource, cluster, plan, backups, now, context).await);
     if surplus(plan, backups, now).is_empty() {
-        return Ok(());
+        return outcome;
     }
     // The watch may be behind: the one that they would go for may be gone, or have been found not to be restorable.
     let mut backups = current_backups(resource, context).await?;
@@ -76,7 +78,7 @@ pub(crate) async fn carry_out(
             }
         }
     }
-    Ok(())
+    outcome
 }
 
 /// The time of the backup that is due now: the last one that the schedule asked for since the last that was made.
