@@ -7,7 +7,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, Phase, routes};
-use ferrymq_api::MessageQueue;
+use ferrymq_api::{Backup, MessageQueue};
 use http::StatusCode;
 use kube::runtime::{reflector::ObjectRef, watcher};
 use serde::de::DeserializeOwned;
@@ -24,9 +24,9 @@ use crate::{
     message_queue::{self, dereference},
     metrics::Stores,
     model::answered_by,
-    names::{BACKUP_FINALIZER, TOPIC_FINALIZER},
+    names::{BACKUP_FINALIZER, SCHEDULED_LABEL, TOPIC_FINALIZER},
     topic, user,
-    watched::resources,
+    watched::{Resources, resources},
 };
 
 const CLUSTER: &str = "messagequeues/orders";
@@ -39,9 +39,14 @@ fn read<K: DeserializeOwned>(server: &ApiServer, object: &str) -> Arc<K> {
 
 /// Of an operator whose watch has the cluster as it is now, and hears no more.
 fn watching(server: &Arc<ApiServer>) -> Arc<Context> {
+    watching_with(server, resources().0)
+}
+
+/// The same, with this watch of backups.
+fn watching_with(server: &Arc<ApiServer>, backups: Resources<Backup>) -> Arc<Context> {
     let (clusters, mut writer, _) = resources::<MessageQueue>();
     writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(server.cluster()).unwrap()));
-    let stores = Stores { clusters, topics: resources().0, users: resources().0, backups: resources().0 };
+    let stores = Stores { clusters, topics: resources().0, users: resources().0, backups };
     Arc::new(Context::new(server.client(), settings(), stores).0)
 }
 
@@ -168,5 +173,46 @@ async fn no_broker_is_restarted_by_a_snapshot_from_before_its_claim_was_deleted(
             assert_eq!(takes_a_pod(&server, &context).await, !is_deleted, "its claim is deleted: {is_deleted}");
         };
         answered_by(brokers(Arc::clone(&is_well)), Box::pin(story)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_backup_goes_by_a_retention_that_only_the_watch_still_has() {
+    let plan = |last: u8| json!({"destination": {"volumeClaim": {"name": "a"}}, "retention": {"last": last}});
+    for last in [1, 2] {
+        let server = ApiServer::new(Weather::Fine);
+        server.keep_formed(|cluster| cluster["spec"]["backup"] = plan(1));
+        for ordinal in 0..3 {
+            keep_broker(&server, ordinal, "new");
+        }
+        let (backups, mut writer, whole) = resources::<Backup>();
+        whole.send_replace(true);
+        let context = watching_with(&server, backups);
+        let story = async {
+            assert!(!takes_a_pod(&server, &context).await);
+            let watched = read::<MessageQueue>(&server, CLUSTER);
+            dereference::read(&watched, &context).await.unwrap();
+            assert!(context.snapshots.get(&ObjectRef::new("orders").within("shop")).is_some());
+            server.ask_for("backup", plan(last));
+            for (name, day) in [("first", 23), ("second", 24)] {
+                let time = format!("2026-11-{day}T02:00:00Z");
+                let complete = json!({"type": "Complete", "status": "True", "reason": "BackupCompleted", "message": "",
+                    "lastTransitionTime": time});
+                let backup = json!({
+                    "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
+                    "metadata": {"name": name, "namespace": "shop", "uid": name, "creationTimestamp": time,
+                        "labels": {SCHEDULED_LABEL: day.to_string()}},
+                    "status": {"completionTime": time, "conditions": [complete]},
+                });
+                server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup.clone());
+                writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(backup).unwrap()));
+            }
+            for _ in 0..3 {
+                // A status is not written over a later state of the resource.
+                let _ = Box::pin(message_queue::reconcile(Arc::clone(&watched), Arc::clone(&context))).await;
+            }
+            assert_eq!(server.has("backups/first"), last == 2, "the spec keeps {last}");
+        };
+        answered_by(brokers(Arc::new(AtomicBool::new(true))), Box::pin(story)).await;
     }
 }

@@ -11,7 +11,7 @@ use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::{
     Api, ResourceExt,
     api::{DeleteParams, PostParams, Preconditions},
-    runtime::events::EventType,
+    runtime::{events::EventType, reflector::ObjectRef},
 };
 
 use crate::{
@@ -59,6 +59,11 @@ pub(crate) async fn carry_out(
     let outcome = made.and(drills::carry_out(resource, cluster, plan, backups, now, context).await);
     if surplus(plan, backups, now).is_empty() {
         return outcome;
+    }
+    if observed.is_kept {
+        // The spec is the watch's, and may keep more by now, or be paused: the next reconcile reads it anew.
+        context.snapshots.forget(&ObjectRef::from_obj(resource));
+        return Ok(());
     }
     // The watch may be behind: the one that they would go for may be gone, or have been found not to be restorable.
     let mut backups = current_backups(resource, context).await?;
