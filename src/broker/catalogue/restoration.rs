@@ -11,6 +11,7 @@ use super::{
     machine,
     records::{NodeRecord, ShardRecord, UserRecord},
 };
+use crate::node::{LATEST_LEVEL, OUTGROWN};
 
 /// Numbers of queues, and of nodes, that are left out behind the last one that is known: shards may know of some that the
 /// catalogue, which may end earlier, does not. Such queues are deleted. Another node of such a number would be taken for the
@@ -86,7 +87,13 @@ impl Catalogue {
         let version = self.user_index.version + 1;
         *self = match machine::read_saved(&formation.saved) {
             Ok(restored) => restored,
-            Err(reason) => return denied(Denied::Not { reason }),
+            Err(reason) => {
+                // A newer format is of a higher level. Those who know it are formed now: this copy must not get past it.
+                if reason == OUTGROWN {
+                    self.level = LATEST_LEVEL + 1;
+                }
+                return denied(Denied::Not { reason });
+            }
         };
         self.user_index.version = version;
         self.remove_exclusive(|_| true);
@@ -267,6 +274,8 @@ fn is_only_at_its_maker(shard: &ShardRecord) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_replication::{Applied, Machine as _};
+
     use super::*;
     use crate::catalogue::{CatalogueMachine, Command, Standing, TopicSpec, UserSpec};
 
@@ -563,10 +572,14 @@ mod tests {
     }
 
     #[test]
-    fn a_catalogue_that_cannot_be_read_forms_nothing() {
-        let (mut machine, _) = CatalogueMachine::new();
-        let formation = RestoredFormation { saved: vec![9, 9], ..formation(&before(), 3, 3) };
-        assert!(matches!(apply(&mut machine, Command::FormRestored(Box::new(formation))), Answer::Denied(_)));
-        assert!(!machine.catalogue.is_formed());
+    fn a_catalogue_that_cannot_be_read_forms_nothing_and_one_of_a_newer_version_stops_the_copy() {
+        for (format, is_newer) in [(9, false), (u8::MAX, true)] {
+            let (mut machine, _) = CatalogueMachine::new();
+            let formation = RestoredFormation { saved: vec![format, 9], ..formation(&before(), 3, 3) };
+            let command = CatalogueMachine::encode(&Command::FormRestored(Box::new(formation))).unwrap();
+            let answer = machine.apply(Applied { index: 1, term: 1, time: 0 }, command, &mut Vec::new());
+            assert!(matches!(CatalogueMachine::decode(&answer), Ok(Answer::Denied(_))));
+            assert_eq!((machine.catalogue.is_formed(), machine.is_outgrown()), (false, is_newer));
+        }
     }
 }
