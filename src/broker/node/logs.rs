@@ -1,11 +1,17 @@
 //! Reading logs from whichever replica, and what retention removes of them.
 
-use std::{collections::HashSet, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use ferrymq_core::{LogPosition, Refusal};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
-use tokio::time::timeout;
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    time::timeout,
+};
 
 use super::{
     Inner, QueuePlace,
@@ -28,6 +34,13 @@ const DISTANCE: Duration = Duration::from_secs(5);
 const TRIMMED_AT_A_TIME: usize = 10_000;
 /// The longest time that whoever owns a topic has to declare it again, after a start.
 const LONGEST_GRACE: Duration = Duration::from_secs(5 * 60);
+
+/// What was put into a shard to trim its logs, and may not have taken effect.
+pub(super) struct Trimming {
+    taken_effect: oneshot::Receiver<()>,
+    /// More may be left behind it.
+    has_more: bool,
+}
 
 /// For how long after a start nothing goes for its age from a partition that keeps so many milliseconds: the volumes may have been
 /// brought back, with a retention that was raised since. It grows by what comes in a tenth of that time at most:
@@ -137,8 +150,12 @@ impl Inner {
     /// Removes what is too old or too much from the logs that this node leads. Every replica removes the same, because the
     /// leader says up to which message.
     ///
+    /// Nothing is put into a shard before what is `under_way` to it has taken effect: while its leader is heard and commits nothing,
+    /// the same would be found each time, and all of it kept.
+    ///
     /// Gives whether more may be left than goes at a time: then this is to be called again soon.
-    pub(super) fn trim_logs(&self) -> bool {
+    pub(super) fn trim_logs(&self, under_way: &mut BTreeMap<u32, Trimming>) -> bool {
+        under_way.retain(|_, trimming| matches!(trimming.taken_effect.try_recv(), Err(TryRecvError::Empty)));
         // More may be kept by now: after a start this copy of the catalogue is as old as its snapshot.
         let Some(open) = self.catalogue.get().filter(|open| open.currency.is_current()) else { return false };
         let since_start = open.currency.since_first();
@@ -166,8 +183,11 @@ impl Inner {
         } else {
             None
         };
-        let mut has_more = false;
+        let mut trimmed: BTreeMap<u32, bool> = BTreeMap::new();
         for (queue, shard, kept) in bounded.unwrap_or_default() {
+            if under_way.contains_key(&shard) {
+                continue;
+            }
             let Some(replica) = self.replica(shard).filter(|replica| replica.takes_upkeep()) else {
                 continue;
             };
@@ -181,9 +201,15 @@ impl Inner {
                 })
             };
             if let Some((upto, entries)) = surplus {
-                has_more |= entries >= TRIMMED_AT_A_TIME;
+                *trimmed.entry(shard).or_default() |= entries >= TRIMMED_AT_A_TIME;
                 tracing::debug!(shard, queue, upto, "a log is trimmed");
                 self.put(shard, None, |commands| commands.trim(queue, upto));
+            }
+        }
+        let has_more = trimmed.values().any(|has_more| *has_more) || under_way.values().any(|it| it.has_more);
+        for (shard, has_more) in trimmed {
+            if let Some(taken_effect) = self.outbox(shard).behind_all() {
+                under_way.insert(shard, Trimming { taken_effect, has_more });
             }
         }
         has_more
@@ -192,15 +218,50 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use bytes::{Bytes, BytesMut};
+    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::leader;
+    use crate::node::fixture::{lead_catalogue, leader};
 
     #[test]
     fn a_partition_waits_for_minutes_at_most_and_for_a_small_part_of_its_age() {
         assert_eq!(grace(60_000), Duration::from_secs(6));
         assert_eq!(grace(u64::MAX), LONGEST_GRACE);
+    }
+
+    #[tokio::test]
+    async fn no_trims_gather_for_a_shard_that_does_not_take_them() {
+        let (node, queue, _) = leader().await;
+        let catalogue = lead_catalogue(&node).await;
+        catalogue.machine().catalogue.logs.queues.insert(queue.id.get(), Retention { age: None, bytes: Some(1) });
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"message"),
+        };
+        let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
+        for sequence in 1..=2 {
+            let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+            commands.enqueue(queue.id, &message);
+            encode_request(&Request { node: 2, session: 1, sequence, commands: commands.take() }, &mut entry);
+            replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
+        }
+        node.catch_up().await.unwrap();
+
+        let mut under_way = BTreeMap::new();
+        node.trim_logs(&mut under_way);
+        let one = outbox.under_way();
+        assert!(one > 0, "the first message is to go");
+        node.trim_logs(&mut under_way);
+        assert_eq!(outbox.under_way(), one, "that has not taken effect");
+        node.on_outcomes(queue.shard, node.run(), vec![(1, Outcome::Applied)]);
+        assert!(outbox.is_idle());
+        node.trim_logs(&mut under_way);
+        assert_eq!(outbox.under_way(), one, "behind the answer it is looked again");
     }
 
     #[tokio::test]

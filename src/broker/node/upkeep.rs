@@ -177,7 +177,7 @@ impl Inner {
         let mut seldom = Instant::now();
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
-        let (mut succession, mut has_more_to_trim) = (Succession::default(), false);
+        let (mut succession, mut trimming, mut has_more_to_trim) = (Succession::default(), BTreeMap::new(), false);
         while !self.is_stopping() {
             tokio::select! {
                 biased;
@@ -209,12 +209,12 @@ impl Inner {
                 self.find_left(&lost);
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;
-                has_more_to_trim = self.trim_logs();
+                has_more_to_trim = self.trim_logs(&mut trimming);
                 self.move_leaders(&mut succession).await;
                 self.leave_shards().await;
                 self.heal().await;
             } else if has_more_to_trim {
-                has_more_to_trim = self.trim_logs();
+                has_more_to_trim = self.trim_logs(&mut trimming);
             }
         }
     }
