@@ -63,7 +63,7 @@ pub(crate) async fn carry_out(
     if observed.is_kept {
         // The spec is the watch's, and may keep more by now, or be paused: the next reconcile reads it anew.
         context.snapshots.forget(&ObjectRef::from_obj(resource));
-        return Ok(());
+        return outcome;
     }
     // The watch may be behind: the one that they would go for may be gone, or have been found not to be restorable.
     let mut backups = current_backups(resource, context).await?;
