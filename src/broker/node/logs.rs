@@ -218,13 +218,16 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
     use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
+    use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::{lead_catalogue, leader};
+    use crate::node::fixture::{lead_catalogue, leader, leader_with, settings, until};
 
     #[test]
     fn a_partition_waits_for_minutes_at_most_and_for_a_small_part_of_its_age() {
@@ -232,10 +235,9 @@ mod tests {
         assert_eq!(grace(u64::MAX), LONGEST_GRACE);
     }
 
-    #[tokio::test]
-    async fn no_trims_gather_for_a_shard_that_does_not_take_them() {
-        let (node, queue, _) = leader().await;
-        let catalogue = lead_catalogue(&node).await;
+    /// Gives a queue more than its retention allows, and has the node find that its catalogue is current.
+    async fn overfill(node: &Inner, queue: &QueuePlace) {
+        let catalogue = lead_catalogue(node).await;
         catalogue.machine().catalogue.logs.queues.insert(queue.id.get(), Retention { age: None, bytes: Some(1) });
         let message = Message {
             exchange: ExchangeName::default_exchange(),
@@ -243,7 +245,7 @@ mod tests {
             properties: Properties::default(),
             body: Bytes::from_static(b"message"),
         };
-        let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
+        let replica = node.replica(queue.shard).unwrap();
         for sequence in 1..=2 {
             let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
             commands.enqueue(queue.id, &message);
@@ -251,6 +253,33 @@ mod tests {
             replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
         }
         node.catch_up().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_log_is_trimmed_while_the_removal_of_another_shard_waits_for_a_full_disk() {
+        let disk = SimulatedDisk::new(1);
+        let (node, queue, _) = leader_with(settings(&disk)).await;
+        overfill(&node, &queue).await;
+        let (outbox, current) = (node.outbox(queue.shard), node.clone());
+        let (replaced, _) = node.shard_records().into_iter().find(|(shard, _)| *shard != queue.shard).unwrap();
+        node.open_replica(replaced, Some(BTreeSet::from([1]))).await.unwrap();
+        until(|| node.replica(replaced).unwrap().serves().is_some()).await;
+        node.catalogue.get().unwrap().group.machine().catalogue.records.shards.remove(&replaced);
+        assert!(outbox.is_idle());
+
+        disk.cut_writes(u64::MAX);
+        node.spawn(async move { current.stay_current().await });
+        node.spawn(node.clone().keep_up());
+        until(|| node.replica(replaced).is_none() && !outbox.is_idle()).await;
+        assert!(node.store.holds(replaced), "its removal waits for the disk");
+        disk.mend();
+    }
+
+    #[tokio::test]
+    async fn no_trims_gather_for_a_shard_that_does_not_take_them() {
+        let (node, queue, _) = leader().await;
+        overfill(&node, &queue).await;
+        let outbox = node.outbox(queue.shard);
 
         let mut under_way = BTreeMap::new();
         node.trim_logs(&mut under_way);

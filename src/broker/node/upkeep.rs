@@ -169,7 +169,8 @@ impl Inner {
 
     /// Puts right what is not, until the node stops: a few times a second, and as soon as nodes or shards change. However much
     /// clients declare, that is no reason.
-    async fn keep_up(self: Arc<Self>) {
+    pub(super) async fn keep_up(self: Arc<Self>) {
+        self.spawn(self.clone().keep_making_room());
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Some(open) = self.catalogue.get() else { return };
@@ -177,7 +178,7 @@ impl Inner {
         let mut seldom = Instant::now();
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
-        let (mut succession, mut trimming, mut has_more_to_trim) = (Succession::default(), BTreeMap::new(), false);
+        let mut succession = Succession::default();
         while !self.is_stopping() {
             tokio::select! {
                 biased;
@@ -195,7 +196,6 @@ impl Inner {
             self.raise_level().await;
             self.open_replicas(&mut not_opened).await;
             self.set_clocks();
-            self.clear_shards();
             self.keep_members();
             self.nudge_leaders();
             self.tell_all_leads();
@@ -209,13 +209,26 @@ impl Inner {
                 self.find_left(&lost);
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;
-                has_more_to_trim = self.trim_logs(&mut trimming);
                 self.move_leaders(&mut succession).await;
                 self.leave_shards().await;
                 self.heal().await;
-            } else if has_more_to_trim {
+            }
+        }
+    }
+
+    /// Lets go of messages that are to be kept no more, until the node stops. It waits for nothing: on a full disk the other steps
+    /// may wait for just the room that this makes, as a shard commits without its leader's disk.
+    async fn keep_making_room(self: Arc<Self>) {
+        let mut often = interval(OFTEN);
+        often.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut trimmed, mut trimming, mut has_more_to_trim) = (Instant::now(), BTreeMap::new(), false);
+        while !self.is_stopping() && !self.is_outgrown() {
+            self.clear_shards();
+            if has_more_to_trim || trimmed.elapsed() >= SOMETIMES {
+                trimmed = Instant::now();
                 has_more_to_trim = self.trim_logs(&mut trimming);
             }
+            often.tick().await;
         }
     }
 
