@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use ferrymq_api::{ConditionType, MessageQueue, Reason};
+use k8s_openapi::ByteString;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
+    MINUTE,
     api_server::{ApiServer, Weather},
     condition, refusal, under,
 };
@@ -98,4 +100,42 @@ async fn a_new_cluster_gets_nothing_of_the_secrets_that_were_in_its_way() {
     assert_ne!(observed.credentials.password, "old", "whoever knows it logs in");
     assert_ne!(observed.credentials.token, "old");
     assert!(observed.lost_authorities.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn clients_are_told_of_no_authority_whose_secret_is_refused() {
+    let server = ApiServer::new(Weather::Fine);
+    let given = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "given", "namespace": "shop"},
+        "data": {"ca.crt": ByteString(b"old".to_vec())}});
+    server.keep("/api/v1/namespaces/shop/secrets/given", given);
+    server.ask_for("tls", json!({"mode": "Secret", "secretName": "given"}));
+    let text = |secret: &str, key: &str| {
+        let bytes: ByteString = serde_json::from_value(server.object(secret).unwrap()["data"][key].clone()).unwrap();
+        String::from_utf8(bytes.0).unwrap()
+    };
+    let trusted = || text("secrets/orders-default-user", "ca.crt");
+    under(&server, async {
+        sleep(MINUTE).await;
+        assert_eq!(trusted(), "old");
+        // While a broker shows the given certificate, nothing is taken out of what clients trust.
+        let set = server.object("statefulsets/orders").unwrap();
+        let template = &set["spec"]["template"];
+        let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "orders",
+            "uid": set["metadata"]["uid"], "controller": true});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": template["spec"],
+            "metadata": {"name": "orders-0", "namespace": "shop", "uid": "p", "ownerReferences": [owner],
+                "labels": template["metadata"]["labels"]}});
+        server.keep("/api/v1/namespaces/shop/pods/orders-0", pod);
+        // No Secret is made, and those that there are can be changed.
+        let quota = "secrets \"orders-ca\" is forbidden: exceeded quota: small, requested: count/secrets=1";
+        server.set(Weather::RefusesOne("/secrets", refusal(403, quota)));
+        server.ask_for("tls", json!({}));
+        sleep(3 * MINUTE).await;
+        assert!(!server.has("secrets/orders-ca"));
+        assert_eq!(trusted(), "old", "it grows with each look, until the Secret is too large to be written");
+        server.set(Weather::Fine);
+        sleep(2 * MINUTE).await;
+        assert!(trusted().contains(text("secrets/orders-ca", "tls.crt").trim()), "it goes on by itself");
+    })
+    .await;
 }

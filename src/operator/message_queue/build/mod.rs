@@ -30,7 +30,7 @@ use crate::{
     error::ReconcileError,
     links::secret_text,
     message_queue::{
-        certificates::{Made, client_secret, wanted_clients},
+        certificates::{Made, Next, client_secret, wanted_clients},
         dereference::Observed,
         plan::Plan,
         scale::led_to_while_stopped,
@@ -66,6 +66,7 @@ pub(crate) fn objects(
         Object::new(Kind::Secret, names::token_secret(name), &token_secret::token_secret(cluster, credentials))?,
     ];
     objects.extend(certificates(cluster, made)?);
+    keep_authority_first(cluster, plan, &mut objects);
     objects.extend([
         Object::new(
             Kind::ConfigMap,
@@ -108,6 +109,22 @@ pub(crate) fn objects(
         objects.sort_by_key(|object| object.kind == Kind::ConfigMap);
     }
     Ok(objects)
+}
+
+/// Has clients told of a new authority only once its Secret is written, and still before what it signs is: each look that does not
+/// get so far makes another one, and all of them would gather in `ca.crt`. Not so of one that signs only later: the time that
+/// clients have to come to trust it counts from when it was made.
+fn keep_authority_first(cluster: &Cluster, plan: &Plan, objects: &mut [Object]) {
+    let decided = plan.certificates.clients.as_ref();
+    let signs_at_once = decided.is_some_and(|it| it.authority != Next::Keep && it.certificate != Next::Keep);
+    let [binding, authority] = [names::default_user_secret(&cluster.name), names::client_authority(&cluster.name)]
+        .map(|name| objects.iter().position(|object| object.kind == Kind::Secret && object.name == name));
+    if signs_at_once
+        && let Some((from, to)) = binding.zip(authority)
+        && let Some(between) = objects.get_mut(from..=to)
+    {
+        between.rotate_left(1);
+    }
 }
 
 /// What the pods need before they start: their volumes are of these.
