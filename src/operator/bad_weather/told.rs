@@ -565,3 +565,25 @@ async fn a_broker_that_answers_at_the_address_of_another_one_is_not_taken_for_th
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn mirrors_are_not_said_to_be_in_sync_while_the_spec_cannot_be() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    let answer = |call: &InMemoryCall| match call.route {
+        routes::NODE => Some(json!(node(0, Phase::Serving, Some("c")))),
+        routes::CLUSTER => Some(json!(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]))),
+        routes::USERS_AFTER => Some(json!({"users": []})),
+        routes::USERS => Some(Value::Null),
+        _ => None,
+    };
+    with_broker(&server, answer, async {
+        assert_eq!(says(&server, ConditionType::ReplicationHealthy).1, "True");
+        let backup = json!({"destination": {"volumeClaim": {"name": "a"}}, "retention": {"maxAge": "4w"}});
+        server.ask_for("backup", backup);
+        sleep(MINUTE).await;
+        assert_eq!(says(&server, ConditionType::ReplicationHealthy).1, "Unknown", "whatever becomes of them");
+        assert!(server.cluster()["status"]["shards"].is_null());
+    })
+    .await;
+}

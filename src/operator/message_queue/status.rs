@@ -89,17 +89,32 @@ pub(crate) fn credentials_told(resource: &MessageQueue, observed: &Observed, don
 /// The status of a resource for which nothing can be done. What was known of its brokers stays, but for how many there are: a
 /// deletion goes by that where they were never found. Backups are neither made nor looked at, so of them only what was wrong
 /// stays: its alert is not to end. `Serving` is kept true to what is seen, or two short outages would count as one long one.
+/// Nor is it said any longer that mirrors and volumes are well, or that one can be done without: people stop brokers by that.
 pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle: Trouble) -> MessageQueueStatus {
     let Trouble { reason, message, stalls } = obstacle;
     let says = [(ConditionType::Ready, false), (ConditionType::Reconciling, !stalls), (ConditionType::Stalled, stalls)];
     let mut status = changed(resource, &says, reason, &message);
-    let why =
+    let of_backups =
         "no scheduled backup is made or verified, and the archive is not looked at, for the reason that Ready gives";
-    for kind in [ConditionType::BackupHealthy, ConditionType::ContinuousArchiving, ConditionType::RestoreVerified] {
+    let of_mirrors = "mirrors and volumes are not looked at, for the reason that Ready gives: mend that before you stop a \
+                      broker or delete a claim";
+    let unseen = [
+        (ConditionType::BackupHealthy, of_backups),
+        (ConditionType::ContinuousArchiving, of_backups),
+        (ConditionType::RestoreVerified, of_backups),
+        (ConditionType::ReplicationHealthy, of_mirrors),
+        (ConditionType::StorageReady, of_mirrors),
+    ];
+    for (kind, why) in unseen {
         let unknown = condition(&status.conditions, kind, None, Reason::Unknown, why, resource.metadata.generation);
         if let Some(said) = status.conditions.iter_mut().find(|it| it.type_ == kind.as_str() && it.status != "False") {
             *said = unknown;
         }
+    }
+    // Their messages say whether the others can do without that volume.
+    let advising = [Reason::VolumeGoing, Reason::VolumeLost].map(Reason::as_str);
+    for said in status.conditions.iter_mut().filter(|it| advising.contains(&it.reason.as_str())) {
+        said.message = format!("a volume is gone, or goes when its broker stops; {of_mirrors}");
     }
     let Verdict { kind, status: serves, reason, message } = verdict::serving(observed);
     let serving = condition(&status.conditions, kind, serves, reason, message, resource.metadata.generation);
@@ -107,7 +122,7 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
         *said = serving;
     }
     let replicas = count(observed.pods.len());
-    MessageQueueStatus { replicas, ready_replicas: status.ready_replicas.min(replicas), ..status }
+    MessageQueueStatus { replicas, ready_replicas: status.ready_replicas.min(replicas), shards: None, ..status }
 }
 
 /// The status of a resource of which the API server does not give what there is. What was known stays; brokers serve
@@ -344,6 +359,22 @@ mod tests {
                 assert_eq!(refused(after.clone()), after, "it is written once");
             }
         }
+    }
+
+    #[test]
+    fn nobody_is_told_to_stop_a_broker_with_a_deleted_claim_while_the_spec_is_refused() {
+        let mut observed = serving();
+        let claim = observed.claims.get_mut(&1).unwrap();
+        claim.metadata.deletion_timestamp = Some(Time("2026-11-22T12:00:00Z".parse().unwrap()));
+        let before = status(&observed, |_| {});
+        assert!(says(&before, ConditionType::StorageReady).2.contains("kubectl delete pod/orders-1"));
+        let mut resource = resource(THREE);
+        resource.status = Some(before);
+        observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2])]));
+        let invalid = Trouble { reason: Reason::Invalid, message: "no such hour".to_owned(), stalls: true };
+        let (held, reason, message) = says(&of_obstacle(&resource, &observed, invalid), ConditionType::StorageReady);
+        assert_eq!((held.as_str(), reason.as_str()), ("False", "VolumeGoing"));
+        assert!(!message.contains("kubectl delete"), "{message}");
     }
 
     #[test]
