@@ -303,7 +303,18 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
     if views.is_empty() || views.iter().any(|(_, view)| !view.reached) {
         return says(None, Reason::Unknown, "not every broker has reached the archive yet".to_owned());
     }
+    if let Some(shard) = unheard_shard(observed) {
+        let message =
+            format!("shard {shard} has no leader that answers, and only that one knows how far it is archived");
+        return says(None, Reason::Unknown, message);
+    }
     says(Some(true), Reason::Archived, "what the brokers confirm is archived within seconds".to_owned())
+}
+
+/// A shard of which no broker that answers says anything: each speaks only of those that it leads.
+fn unheard_shard(observed: &Observed) -> Option<u32> {
+    let answers = |leader: u64| observed.brokers.values().flatten().any(|node| node.node_id == Some(leader));
+    observed.view.as_ref()?.shards.iter().find(|shard| !shard.leader.is_some_and(answers)).map(|shard| shard.id)
 }
 
 /// Says which broker does not archive where the spec asks for it, if there is one: each archives only the shards that it leads.

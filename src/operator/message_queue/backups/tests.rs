@@ -269,3 +269,22 @@ fn a_backup_ends_a_gap_of_the_second_in_which_it_began() {
         assert_eq!(archiving(&cluster("{storage: {size: 1Gi}}"), &observed).reason, reason);
     }
 }
+
+#[test]
+fn a_shard_is_not_said_to_be_archived_while_its_leader_does_not_answer() {
+    let said = |observed: &Observed| {
+        let verdicts = judge(&cluster(ARCHIVED), observed, at("2026-11-26T02:00:00Z"));
+        verdicts.into_iter().find(|it| it.kind == ConditionType::ContinuousArchiving).unwrap().status
+    };
+    let mut observed = all_archiving();
+    set_archive(&mut observed, 0, Some(ArchiveView { problem: Some("full".to_owned()), ..ArchiveView::default() }));
+    assert_eq!(said(&observed), Some(false));
+    observed.brokers.insert(0, Err("connection refused".to_owned()));
+    // It still leads; it had the only mirror; another one leads.
+    let shards: [(&[u64], &[u64], Option<bool>); 3] =
+        [(&[1, 2, 3], &[1, 2, 3], None), (&[1], &[], None), (&[1, 2, 3], &[2, 3], Some(true))];
+    for (placed_on, in_sync, status) in shards {
+        observed.view = Some(crate::fixture::view(vec![crate::fixture::shard(1, placed_on, in_sync)]));
+        assert_eq!(said(&observed), status, "{in_sync:?} of {placed_on:?}");
+    }
+}
