@@ -7,15 +7,17 @@ use std::sync::{
 
 use bytes::Bytes;
 use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, Phase, routes};
-use ferrymq_api::{Backup, MessageQueue};
+use ferrymq_api::{Backup, ConditionType, MessageQueue, Reason};
 use http::StatusCode;
 use kube::runtime::{reflector::ObjectRef, watcher};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::{
+    MINUTE,
     api_server::{ApiServer, Weather},
     partings::keep_deleted_user,
+    refusal, says,
 };
 use crate::{
     backup,
@@ -176,6 +178,23 @@ async fn no_broker_is_restarted_by_a_snapshot_from_before_its_claim_was_deleted(
     }
 }
 
+/// Two backups that the schedule made, `first` and `second`, as the API server has them from now on.
+fn keep_backups(server: &ApiServer) -> [Value; 2] {
+    [("first", 23), ("second", 24)].map(|(name, day)| {
+        let time = format!("2026-11-{day}T02:00:00Z");
+        let complete = json!({"type": "Complete", "status": "True", "reason": "BackupCompleted", "message": "",
+            "lastTransitionTime": time});
+        let backup = json!({
+            "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
+            "metadata": {"name": name, "namespace": "shop", "uid": name, "creationTimestamp": time,
+                "labels": {SCHEDULED_LABEL: day.to_string()}},
+            "status": {"completionTime": time, "conditions": [complete]},
+        });
+        server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup.clone());
+        backup
+    })
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_backup_goes_by_a_retention_that_only_the_watch_still_has() {
     let plan = |last: u8| json!({"destination": {"volumeClaim": {"name": "a"}}, "retention": {"last": last}});
@@ -194,17 +213,7 @@ async fn no_backup_goes_by_a_retention_that_only_the_watch_still_has() {
             dereference::read(&watched, &context).await.unwrap();
             assert!(context.snapshots.get(&ObjectRef::new("orders").within("shop")).is_some());
             server.ask_for("backup", plan(last));
-            for (name, day) in [("first", 23), ("second", 24)] {
-                let time = format!("2026-11-{day}T02:00:00Z");
-                let complete = json!({"type": "Complete", "status": "True", "reason": "BackupCompleted", "message": "",
-                    "lastTransitionTime": time});
-                let backup = json!({
-                    "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
-                    "metadata": {"name": name, "namespace": "shop", "uid": name, "creationTimestamp": time,
-                        "labels": {SCHEDULED_LABEL: day.to_string()}},
-                    "status": {"completionTime": time, "conditions": [complete]},
-                });
-                server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup.clone());
+            for backup in keep_backups(&server) {
                 writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(backup).unwrap()));
             }
             for _ in 0..3 {
@@ -215,4 +224,38 @@ async fn no_backup_goes_by_a_retention_that_only_the_watch_still_has() {
         };
         answered_by(brokers(Arc::new(AtomicBool::new(true))), Box::pin(story)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_at_rest_stays_stalled_while_a_backup_may_not_go() {
+    let denied = "admission webhook \"keep.example\" denied the request: backups stay";
+    let server = ApiServer::new(Weather::RefusesOne("backups/first", refusal(400, denied)));
+    let plan = json!({"destination": {"volumeClaim": {"name": "a"}}, "retention": {"last": 1}});
+    server.keep_formed(|cluster| cluster["spec"]["backup"] = plan);
+    for ordinal in 0..3 {
+        keep_broker(&server, ordinal, "new");
+    }
+    let (backups, mut writer, whole) = resources::<Backup>();
+    whole.send_replace(true);
+    let context = watching_with(&server, backups);
+    let story = async {
+        assert!(!takes_a_pod(&server, &context).await);
+        for backup in keep_backups(&server) {
+            writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(backup).unwrap()));
+        }
+        for is_kept in [false, true] {
+            let (watched, key) = (read::<MessageQueue>(&server, CLUSTER), ObjectRef::new("orders").within("shop"));
+            context.snapshots.forget(&key);
+            if is_kept {
+                dereference::read(&watched, &context).await.unwrap();
+                assert!(context.snapshots.get(&key).is_some());
+            }
+            let _ = Box::pin(message_queue::reconcile(watched, Arc::clone(&context))).await;
+            let (why, _, sentence) = says(&server, ConditionType::Stalled);
+            assert_eq!(why, Reason::AdmissionDenied.as_str(), "by a snapshot: {is_kept}; {sentence}");
+            // The next attempt is due.
+            tokio::time::advance(MINUTE).await;
+        }
+    };
+    answered_by(brokers(Arc::new(AtomicBool::new(true))), Box::pin(story)).await;
 }

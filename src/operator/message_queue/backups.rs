@@ -18,7 +18,13 @@ use crate::{
     backup,
     context::Context,
     error::ReconcileError,
-    message_queue::{archive_mark, backup_reads::current_backups, dereference::Observed, drills, verdict::Verdict},
+    message_queue::{
+        archive_mark,
+        backup_reads::current_backups,
+        dereference::{self, Observed},
+        drills,
+        verdict::Verdict,
+    },
     names::{self, SCHEDULED_LABEL},
     times::since,
 };
@@ -61,9 +67,14 @@ pub(crate) async fn carry_out(
         return outcome;
     }
     if observed.is_kept {
-        // The spec is the watch's, and may keep more by now, or be paused: the next reconcile reads it anew.
-        context.snapshots.forget(&ObjectRef::from_obj(resource));
-        return outcome;
+        // The spec is the watch's, and may keep more by now, or be paused. It is read here: to leave that to the next reconcile
+        // would count as success, and a deletion that was refused would be forgotten at every other attempt.
+        let current = dereference::current(context, &cluster.namespace, &cluster.name).await?;
+        let living = current.filter(|it| it.uid() == resource.uid() && it.metadata.deletion_timestamp.is_none());
+        if living.is_none_or(|it| it.spec != resource.spec) {
+            context.snapshots.forget(&ObjectRef::from_obj(resource));
+            return outcome;
+        }
     }
     // The watch may be behind: the one that they would go for may be gone, or have been found not to be restorable.
     let mut backups = current_backups(resource, context).await?;

@@ -252,7 +252,11 @@ fn is_calm(observed: &Observed) -> bool {
         && observed.credentials.version.is_some()
 }
 
-async fn current(context: &Context, namespace: &str, name: &str) -> Result<Option<MessageQueue>, ReconcileError> {
+pub(super) async fn current(
+    context: &Context,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<MessageQueue>, ReconcileError> {
     // Not from the cache of the watch: whether the cluster was formed already must never be read from the past.
     Api::<MessageQueue>::namespaced(context.client.clone(), namespace)
         .get_opt(name)
