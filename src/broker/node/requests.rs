@@ -187,9 +187,14 @@ impl Inner {
         }
     }
 
-    /// Counts queues of one shard, as its leader has them, with a majority or without. In one that is gone there is nothing.
-    pub(crate) async fn count(&self, shard: u32, queues: Vec<u64>) -> Result<Vec<QueueCounts>, Refusal> {
-        match self.ask_leader(shard, &Call::Count { shard, queues, for_client: false }).await? {
+    /// Counts queues of one shard, as its leader has them; `for_client`, only while it has not paused. One that is gone is empty.
+    pub(crate) async fn count(
+        &self,
+        shard: u32,
+        queues: Vec<u64>,
+        for_client: bool,
+    ) -> Result<Vec<QueueCounts>, Refusal> {
+        match self.ask_leader(shard, &Call::Count { shard, queues, for_client }).await? {
             Reply::Counts(counts) => Ok(counts),
             Reply::Gone => Ok(vec![QueueCounts::default()]),
             _ => Err(unavailable("the queue's leader gave an answer that makes no sense")),

@@ -8,7 +8,7 @@ use std::{
 
 use ferrymq_core::{ExchangeKind, ExchangeName, LogDeclaration, QueueName, Refusal, RoutingKey};
 use ferrymq_queue::QueueId;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use tokio::time::timeout;
 
 use super::{
@@ -224,10 +224,33 @@ impl Inner {
         if let Err(why) = self.declare_spec(both, log, seen).await? {
             return Ok(Err(why));
         }
+        let counted = self.messages_in(&left_out).await;
         for queue in left_out {
-            self.delete_queue(&queue, Only { if_empty: true, if_unused: false }).await?;
+            if counted.get(&queue.id.get()).is_none_or(|messages| *messages == 0) {
+                self.delete_queue(&queue, Only { if_empty: true, if_unused: false }).await?;
+            }
         }
         Ok(Ok(()))
+    }
+
+    /// The messages of queues, by their numbers; without those whose leader does not say so in time. By one question to each shard,
+    /// all at a time: each attempt begins anew, and would not get past a question for each queue, or a deletion that is denied.
+    async fn messages_in(&self, queues: &[QueuePlace]) -> HashMap<u64, u64> {
+        let mut by_shard: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+        for queue in queues {
+            by_shard.entry(queue.shard).or_default().push(queue.id.get());
+        }
+        let mut asked = Vec::new();
+        for (shard, ids) in by_shard {
+            asked.push(async move {
+                // As for a client: a leader that has paused would count the queues, and not delete them.
+                let counts = timeout(COUNTED_WITHIN, self.count(shard, ids.clone(), true)).await;
+                let counts = counts.ok().and_then(Result::ok).unwrap_or_default();
+                ids.into_iter().zip(counts).map(|(id, counts)| (id, counts.messages)).collect::<Vec<_>>()
+            });
+        }
+        let answers = join_all(asked).await;
+        answers.into_iter().flatten().collect()
     }
 
     /// By one request to each shard, all at a time. Whoever asks waits some seconds only, and each attempt begins anew: with one
@@ -278,7 +301,7 @@ impl Inner {
         let leader = |shard: u32| shards.get(&shard).and_then(|view| view.leader);
         // One without a leader cannot be counted, and keeps nobody from hearing of the others.
         let counted = by_shard.iter().filter(|(shard, _)| leader(**shard).is_some()).map(async |(shard, ids)| {
-            let counts = self.count(*shard, ids.clone()).await?;
+            let counts = self.count(*shard, ids.clone(), false).await?;
             Ok::<_, Refusal>(ids.iter().copied().zip(counts).collect::<Vec<_>>())
         });
         let counts: HashMap<u64, QueueCounts> = try_join_all(counted).await?.into_iter().flatten().collect();
@@ -373,16 +396,14 @@ impl Inner {
         left_out: &BTreeSet<String>,
     ) -> Result<(), TopicRefusal> {
         let queues = self.queues_of_topic(spec)?;
+        let mut to_count = queues.clone();
+        to_count.retain(|queue| if_empty || left_out.contains(&queue.name));
+        let counted = self.messages_in(&to_count).await;
         if if_empty {
             for queue in &queues {
-                // As for a client: a leader that has paused would count the queue, and not delete it.
-                let Ok(counts) = timeout(COUNTED_WITHIN, self.count_queue(queue)).await else {
+                let Some(&messages) = counted.get(&queue.id.get()) else {
                     let why = format!("queue '{}' has no leader; wait until a majority of its brokers run", queue.name);
                     return Err(TopicRefusal::Unavailable(why));
-                };
-                let messages = match counts {
-                    Err(Refusal::NotFound { .. }) => 0,
-                    counts => counts?.messages,
                 };
                 if messages > 0 && !left_out.contains(&queue.name) {
                     return Err(TopicRefusal::NotEmpty { queue: queue.name.clone(), messages });
@@ -390,6 +411,10 @@ impl Inner {
             }
         }
         for queue in queues {
+            // It is left out, and stays.
+            if counted.get(&queue.id.get()).is_some_and(|messages| *messages > 0) {
+                continue;
+            }
             // Each may take long. Where the topic was given up meanwhile, the rest may be the next one's.
             if !self.catalogue(|catalogue| catalogue.has_topic(spec))? {
                 break;

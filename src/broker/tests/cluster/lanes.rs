@@ -26,11 +26,15 @@ enum Fault {
     WrongMtu,
 }
 
-/// The network of a broker, with what is wrong with the connections that it makes.
+/// The network of a broker, with what is wrong with the connections that it makes, and how often it wrote on the lane of calls.
 #[derive(Clone, Default)]
-struct Faulty(Arc<Mutex<Option<Fault>>>);
+pub(super) struct Faulty(Arc<Mutex<Option<Fault>>>, Arc<AtomicU64>);
 
 impl Faulty {
+    pub(super) fn writes_of_calls(&self) -> u64 {
+        self.1.load(Ordering::Relaxed)
+    }
+
     fn set(&self, fault: Option<Fault>) {
         *self.0.lock().unwrap() = fault;
     }
@@ -71,6 +75,7 @@ impl AsyncWrite for Output {
         }
         let written = ready!(Pin::new(&mut this.inner).poll_write(context, bytes))?;
         this.written += written;
+        this.network.1.fetch_add(u64::from(this.lane == CALLS), Ordering::Relaxed);
         Poll::Ready(Ok(written))
     }
 
@@ -84,7 +89,7 @@ impl AsyncWrite for Output {
 }
 
 /// Three brokers with a queue in each shard. The first has this network, and leads some of them.
-async fn cluster_with(network: &Faulty) -> (Cluster, Vec<String>) {
+pub(super) async fn cluster_with(network: &Faulty) -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::of(3).await;
     cluster.stop(0).await;
     cluster.start_as(Settings { network: Arc::new(network.clone()), ..cluster.settings(0) }).await;

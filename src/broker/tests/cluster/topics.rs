@@ -516,3 +516,50 @@ async fn to_take_a_queue_out_of_a_topic_takes_no_sync_for_each_of_its_partitions
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queues_that_are_taken_out_and_have_messages_take_no_sync_each() {
+    in_time(async {
+        for is_removed in [false, true] {
+            let cluster = Cluster::of(1).await;
+            let (node, mut client) = (cluster.node(0), cluster.client(0).await);
+            let names: Vec<String> = (0..128).map(|number| format!("q{number}")).collect();
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            node.declare_topic(topic("life", &names), None).await.unwrap();
+            for name in &names {
+                client.publish(name, "m").await;
+            }
+            client.all_confirmed().await;
+            let syncs = || node.statistics().journal.syncs.buckets.iter().sum::<u64>();
+            let before = syncs();
+            if is_removed {
+                node.remove_topic("/", "life", "o", true, false, Some(&[][..])).await.unwrap();
+            } else {
+                node.declare_topic(topic("life", &[]), None).await.unwrap();
+            }
+            let taken = syncs() - before;
+            assert!(taken < 128, "{taken} syncs");
+            assert_eq!(client.messages("q127").await, Ok(1));
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn to_see_whether_a_topic_is_empty_takes_no_call_for_each_of_its_partitions() {
+    in_time(async {
+        let network = lanes::Faulty::default();
+        let (cluster, _) = Box::pin(lanes::cluster_with(&network)).await;
+        let (node, mut client) = (cluster.node(0), cluster.client(0).await);
+        let log = Some(TopicLog { partitions: 1024.try_into().unwrap(), retention: LogDeclaration::default() });
+        node.declare_topic(Topic { log, ..topic("life", &[]) }, None).await.unwrap();
+        client.publish("life-1023", "m").await;
+        client.all_confirmed().await;
+        let before = network.writes_of_calls();
+        let refused = node.remove_topic("/", "life", "o", true, true, None).await;
+        let writes = network.writes_of_calls() - before;
+        assert!(matches!(refused, Err(TopicRefusal::NotEmpty { .. })), "{refused:?}");
+        assert!(writes < 200, "{writes} writes");
+    })
+    .await;
+}
