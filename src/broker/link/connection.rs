@@ -2,14 +2,14 @@
 
 use std::{
     collections::HashMap,
-    io,
+    io, mem,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt, BufWriter},
     sync::{mpsc, oneshot},
@@ -22,8 +22,10 @@ const MAX_WAITING_BYTES: usize = 256 << 20;
 /// What a frame that waits counts beyond its content: its head, its place in the queue, and what is allocated for both. For a
 /// notice that is many times its own bytes.
 const OVERHEAD: usize = 256;
-/// Bytes that are written at a time: who takes the next ones of a large frame is there, though no answer comes before its end.
+/// Who takes so many more bytes of a large frame is there, though no answer comes before its end.
 const PIECE: usize = 64 << 10;
+/// Frames below this size are copied, to go out together; a larger one is worth a system call of its own.
+const GATHERED_BYTES: usize = 32 << 10;
 
 /// The way out of a connection. Cheap to clone.
 #[derive(Clone)]
@@ -101,15 +103,19 @@ pub(super) struct Waiting {
 
 /// Writes what waits until the other end is gone; many small frames go out together.
 pub(super) async fn write(socket: impl AsyncWrite + Unpin, mut waiting: Waiting) -> io::Result<()> {
-    let mut socket = BufWriter::with_capacity(128 << 10, socket);
+    let mut socket = BufWriter::with_capacity(GATHERED_BYTES, socket);
     while let Some(next) = waiting.queue.recv().await {
         let mut next = Some(next);
         while let Some((head, content)) = next {
-            socket.write_all(&head).await?;
-            for piece in content.chunks(PIECE) {
-                socket.write_all(piece).await?;
-                waiting.bytes.fetch_sub(piece.len(), Ordering::Relaxed);
-                waiting.taken.fetch_add(u64::from(piece.len() == PIECE), Ordering::Relaxed);
+            let (length, mut written) = (content.len(), 0);
+            let mut frame = head.chain(content);
+            while frame.has_remaining() {
+                if socket.write_buf(&mut frame).await? == 0 {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+                let before = mem::replace(&mut written, length - frame.last_ref().len());
+                waiting.bytes.fetch_sub(written - before, Ordering::Relaxed);
+                waiting.taken.fetch_add((written / PIECE - before / PIECE) as u64, Ordering::Relaxed);
             }
             waiting.bytes.fetch_sub(OVERHEAD, Ordering::Relaxed);
             next = waiting.queue.try_recv().ok();
@@ -173,7 +179,7 @@ impl Drop for Answer {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::timeout;
+    use tokio::{io::AsyncReadExt as _, time::timeout};
 
     use super::*;
     use crate::link::{
@@ -228,6 +234,25 @@ mod tests {
         let mut written = Box::pin(tokio::task::coop::unconstrained(write(tokio::io::sink(), waiting)));
         assert!(futures::poll!(&mut written).is_pending());
         assert!(out.is_spent());
+    }
+
+    #[tokio::test]
+    async fn frames_of_any_size_go_whole_and_in_order_through_a_socket_that_takes_little_at_a_time() {
+        let (out, waiting) = Outgoing::new();
+        let mut sent = Vec::new();
+        for (number, length) in (0..).zip([0, 1, GATHERED_BYTES - 1, GATHERED_BYTES, 7, 3 * PIECE + 5, 0]) {
+            let content: Bytes = (0..=250).cycle().take(length).collect();
+            sent.extend([frame::head(Kind::Tell, number, &[], length), content.clone()].concat());
+            assert!(out.send(Kind::Tell, number, content));
+        }
+        let (near, mut far) = tokio::io::duplex(5000);
+        let mut received = vec![0; sent.len()];
+        tokio::select! {
+            written = write(near, waiting) => panic!("{written:?}"),
+            read = far.read_exact(&mut received) => read.unwrap(),
+        };
+        assert!(received == sent);
+        assert_eq!((out.taken(), out.waiting.load(Ordering::Relaxed)), (3, 0));
     }
 
     #[tokio::test]
