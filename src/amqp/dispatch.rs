@@ -1,7 +1,11 @@
 //! From a frame to what is done about it.
 
 use ferrymq_core::Session;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    task::yield_now,
+    time::Instant,
+};
 
 use crate::{
     channel::{Incoming, Place},
@@ -16,6 +20,9 @@ use crate::{
 };
 
 const PUBLISH: (u16, u16) = (60, 40);
+/// After so many methods other tasks have the thread. A few bytes can cost a look at each channel of the connection, and the
+/// runtime counts only reads and writes: it would let megabytes of these through at a time.
+const METHODS_IN_A_ROW: u32 = 128;
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     /// Serves the client until the connection ends.
@@ -69,6 +76,12 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             if self.is_flooded() {
                 self.drain().await?;
             }
+            if self.methods_in_a_row >= METHODS_IN_A_ROW {
+                self.methods_in_a_row = 0;
+                yield_now().await;
+                // The client may have spoken, and not have been listened to.
+                self.wire.last_read = Instant::now();
+            }
         }
     }
 
@@ -87,6 +100,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             (FrameKind::Method, number) => {
                 let method = Method::decode(&frame.payload)?;
                 self.method = method.numbers();
+                self.methods_in_a_row += u32::from(!is_of_message(&method));
                 self.on_method(number, method).await.map_err(|stop| stop.at(self.method))
             }
             (kind, number) => {
@@ -170,6 +184,11 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             _ => basic_publish::body(self, number, frame.payload).await,
         }
     }
+}
+
+/// Whether a method publishes or settles. Those cost little, and less where many are done together.
+fn is_of_message(method: &Method) -> bool {
+    matches!(method, Method::BasicPublish(_) | Method::BasicAck(_) | Method::BasicNack(_) | Method::BasicReject(_))
 }
 
 /// A method may not come between another one and its content.

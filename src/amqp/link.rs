@@ -126,6 +126,8 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) number: u64,
     /// Consumer tags made up here.
     pub(crate) made_tags: u64,
+    /// Methods that it has carried out since it last gave way to other tasks, but for those of single messages.
+    pub(crate) methods_in_a_row: u32,
     /// Of its own changes of shared prefetches.
     pub(crate) prefetch_pace: Pace,
     pub(crate) resumed: Resumed,
@@ -178,6 +180,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             kept,
             number: CONNECTIONS.fetch_add(1, Ordering::Relaxed),
             made_tags: 0,
+            methods_in_a_row: 0,
             prefetch_pace: Pace::default(),
             resumed: Resumed::default(),
             stalls: Stalls::default(),

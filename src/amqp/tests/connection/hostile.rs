@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use ferrymq_amqp::{
     Settings,
-    codec::{self, ConnectionCloseOk, ConnectionStartOk, Method, PROTOCOL_HEADER, QueueDeclare, Table, Value},
+    codec::{
+        self, ChannelOpen, ConnectionCloseOk, ConnectionStartOk, Method, PROTOCOL_HEADER, QueueDeclare, Table, Value,
+    },
 };
 use ferrymq_testkit::FakeBroker;
 use proptest::{
@@ -68,6 +70,26 @@ async fn random_methods_end_no_connection_otherwise_than_in_order() {
         client.server.await.unwrap();
         assert_eq!(broker.sessions(), 0);
     }
+}
+
+#[tokio::test]
+async fn other_tasks_get_the_thread_between_methods_that_come_all_at_once() {
+    let settings = Settings::default();
+    let counts = settings.counts.clone();
+    let mut client = Client::connected_with(&FakeBroker::new(), settings, 1 << 20).await;
+    let mut out = BytesMut::new();
+    for number in 1..=2000 {
+        codec::put_method(&mut out, number, &ChannelOpen::default().into());
+    }
+    client.bytes(&out).await;
+    // This task and the one that serves the client have the same thread.
+    let mut open = 0;
+    for _ in 0..1000 {
+        tokio::task::yield_now().await;
+        let before = std::mem::replace(&mut open, counts.channels());
+        assert!(open - before <= 512, "{} channels were opened while nothing else ran", open - before);
+    }
+    assert_eq!(open, 2000);
 }
 
 #[tokio::test]
