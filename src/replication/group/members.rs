@@ -28,7 +28,7 @@ pub struct ReconfigureError {
 
 impl<M: Machine> Group<M> {
     /// Makes the group begin, with these voters. Only a pristine replica can, and only for a group that was just made:
-    /// one that lost its disk must never come here.
+    /// one that lost its disk must never come here. Nothing need be on the disk when this returns: only a commit shows that.
     ///
     /// # Errors
     ///
