@@ -14,6 +14,10 @@ use super::{
 /// The most queues of a topic, and the most that it is bound to: each of the queues is bound to each of those.
 pub(crate) const MOST_OF_A_TOPIC: usize = 256;
 
+/// The most differences that a topic's drift names. There can be any number, and an operator that cannot read one topic of the
+/// list looks after none of that cluster.
+const MOST_NAMED: usize = 8;
+
 impl Catalogue {
     pub(super) fn declare_topic(&mut self, topic: TopicSpec, empty: &[String]) -> Answer {
         let before = match self.may_declare(&topic) {
@@ -245,6 +249,11 @@ impl Catalogue {
         }
         for binding in self.undeclared_bindings(topic, &wanted) {
             wrong.push(format!("queue {} is bound to {} by '{}' too", binding.queue, binding.exchange, binding.key));
+        }
+        if wrong.len() > MOST_NAMED {
+            let more = wrong.len() - MOST_NAMED;
+            wrong.truncate(MOST_NAMED);
+            wrong.push(format!("and {more} more"));
         }
         wrong.join("; ")
     }

@@ -563,3 +563,22 @@ async fn to_see_whether_a_topic_is_empty_takes_no_call_for_each_of_its_partition
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_that_lacks_thousands_of_bindings_is_listed_in_few_words() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let node = cluster.node(0);
+        node.declare_topic(topic("source", &[]), None).await.unwrap();
+        let queue = |number: u32| QueueInTopic { name: format!("{number:0250}"), routing_keys: vec![String::new()] };
+        let from = |number: u32| Binding { source: "source".into(), routing_key: format!("{number:0250}") };
+        let (queues, bindings) = ((0..64).map(queue).collect(), (0..128).map(from).collect());
+        node.declare_topic(Topic { queues, bindings, ..topic("life", &[]) }, None).await.unwrap();
+        node.remove_topic("/", "source", "o", true, false, None).await.unwrap();
+        let life = node.topics_after("", TopicPage::default()).await.unwrap().topics.remove(0);
+        // All of them are more than the 4 MiB that the operator reads of an answer.
+        assert!(life.drift.len() < 16_384, "{} bytes", life.drift.len());
+        assert!(life.drift.ends_with("; and 8184 more"), "{}", life.drift);
+    })
+    .await;
+}
