@@ -3,7 +3,7 @@
 use std::{error::Error, io, iter::successors, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream::once};
+use futures::{Stream, StreamExt as _, future::BoxFuture};
 use object_store::{
     Certificate, ClientOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
     RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
@@ -205,7 +205,7 @@ impl Destination {
     ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
         let action = format!("list {folder}");
         let (folder, after) = (self.path(&action, folder)?, self.path(&action, after)?);
-        Ok(self.names(action, self.checked_list(&folder, self.store.list_with_offset(Some(&folder), &after))))
+        Ok(self.names(action, self.objects(folder, Some(after))))
     }
 
     /// The names of the objects in a folder, in no order.
@@ -215,7 +215,7 @@ impl Destination {
     ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
         let action = format!("list {folder}");
         let folder = self.path(&action, folder)?;
-        Ok(self.names(action, self.checked_list(&folder, self.store.list(Some(&folder)))))
+        Ok(self.names(action, self.objects(folder, None)))
     }
 
     fn names<'a>(
@@ -237,11 +237,16 @@ impl Destination {
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, DestinationError> {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
-        let store = self.store.clone();
-        let list = self.checked_call(path.clone(), async move { store.list_with_delimiter(Some(&path)).await });
+        let (store, directory) = (self.store.clone(), self.directory.clone());
+        let list = self.turns.call(async move {
+            match directory {
+                Some(directory) => directory.folders(path).await,
+                None => Ok(store.list_with_delimiter(Some(&path)).await?.common_prefixes),
+            }
+        });
         let found = self.within(&action, list).await?;
         let found = found.map_err(|error| self.error(action, &error))?;
-        Ok(found.common_prefixes.into_iter().map(String::from).collect())
+        Ok(found.into_iter().map(String::from).collect())
     }
 
     /// When the last of the objects in a folder was written, in milliseconds since 1970 by the destination's clock; none where
@@ -249,7 +254,7 @@ impl Destination {
     pub(crate) async fn last_written(&self, folder: &str) -> Result<Option<u64>, DestinationError> {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
-        let mut objects = self.checked_list(&path, self.store.list(Some(&path)));
+        let mut objects = self.objects(path, None);
         let mut last = None;
         while let Some(object) = objects.next().await {
             let object = object.map_err(|error| self.error(action.clone(), &error))?;
@@ -271,11 +276,13 @@ impl Destination {
         })
     }
 
-    /// Lists in turns, unless there is a link on the way to this folder, or in it.
-    fn checked_list(&self, folder: &Path, objects: Objects) -> Objects {
-        let Some(directory) = self.directory.clone() else { return self.turns.list(objects) };
-        let check = directory.check_all_in(folder.clone());
-        self.turns.list(once(async move { check.await.map(|()| objects) }).try_flatten().boxed())
+    /// Lists a folder in turns: all of it, or what comes after a name.
+    fn objects(&self, folder: Path, after: Option<Path>) -> Objects {
+        self.turns.list(match (self.directory.clone(), after) {
+            (Some(directory), after) => directory.list(folder, after),
+            (None, Some(after)) => self.store.list_with_offset(Some(&folder), &after),
+            (None, None) => self.store.list(Some(&folder)),
+        })
     }
 
     async fn within<T>(&self, action: &str, call: impl Future<Output = T>) -> Result<T, DestinationError> {

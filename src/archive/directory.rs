@@ -3,19 +3,29 @@
 //! Whoever else writes to the volume can make one that leads to the broker's own data, and `object_store` follows links. It is
 //! asked only after a look at the path; a link that is made between the two is followed. Deleting does not go through it, and
 //! has no such race.
+//!
+//! Nor does listing, as the library leaves out, without a word, every entry that the file system fails to look at.
 
 use std::{
-    fs::{self, FileType},
+    fs::{self, DirEntry, FileType, ReadDir},
     io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
-use object_store::{Result, path::Path as Name};
+use futures::{
+    TryStreamExt as _,
+    stream::{iter, once, try_unfold},
+};
+use object_store::{ObjectMeta, Result, path::Path as Name};
 use rustix::fs::{AtFlags, Mode, OFlags, open, openat, unlinkat};
 use tokio::task::spawn_blocking;
 
+use crate::turns::Objects;
+
 /// How many folders deep it may go in one whose objects are listed. The archive makes none there.
 const MOST_DEPTH: usize = 4;
+/// How many objects are listed by one call on a thread that may block.
+const LISTED_AT_A_TIME: usize = 1024;
 
 /// The root of a directory, which may itself have been named by a link.
 #[derive(Debug, Clone)]
@@ -32,9 +42,33 @@ impl Directory {
         spawn_blocking(move || self.path_to(&name).map(drop)).await?.map_err(failed)
     }
 
-    /// As [`Directory::check`], and for all that is in the folder.
-    pub(crate) async fn check_all_in(self, folder: Name) -> Result<()> {
-        spawn_blocking(move || check_below(&self.path_to(&folder)?, MOST_DEPTH)).await?.map_err(failed)
+    /// The objects in a folder and below it, in no order; with `after`, those whose names come after that. The list ends with an
+    /// error at whatever is neither a file nor a folder, or cannot be looked at.
+    pub(crate) fn list(self, folder: Name, after: Option<Name>) -> Objects {
+        let begin = async move {
+            let top = spawn_blocking(move || self.entries_of(folder)).await?.map_err(failed)?;
+            let parts = try_unfold(Walk { open: top.into_iter().collect(), after }, |walk| async move {
+                spawn_blocking(move || walk.next_part()).await?.map_err(failed)
+            });
+            Ok::<_, object_store::Error>(parts.map_ok(|part| iter(part.into_iter().map(Ok))).try_flatten())
+        };
+        Box::pin(once(begin).try_flatten())
+    }
+
+    /// The folders in a folder, in no order. A link counts as one, so that whoever wants it is told why it is not followed.
+    pub(crate) async fn folders(self, folder: Name) -> Result<Vec<Name>> {
+        let list = move || {
+            let mut folders = Vec::new();
+            let Some((folder, entries)) = self.entries_of(folder)? else { return Ok(folders) };
+            for entry in entries {
+                let entry = entry?;
+                if if_there(entry.file_type())?.is_some_and(|kind| kind.is_dir() || kind.is_symlink()) {
+                    folders.push(name_of(&folder, &entry)?);
+                }
+            }
+            Ok(folders)
+        };
+        spawn_blocking(list).await?.map_err(failed)
     }
 
     /// Deletes a file; success where there is none.
@@ -48,6 +82,10 @@ impl Directory {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             deleted => deleted.map_err(failed),
         }
+    }
+
+    fn entries_of(&self, folder: Name) -> io::Result<Option<(Name, ReadDir)>> {
+        Ok(if_there(fs::read_dir(self.path_to(&folder)?))?.map(|entries| (folder, entries)))
     }
 
     fn path_to(&self, name: &Name) -> io::Result<PathBuf> {
@@ -76,19 +114,57 @@ impl Directory {
     }
 }
 
-fn check_below(folder: &Path, depth: usize) -> io::Result<()> {
-    let Some(entries) = if_there(fs::read_dir(folder))? else { return Ok(()) };
-    for entry in entries {
-        let entry = entry?;
-        let Some(kind) = if_there(entry.file_type())? else { continue };
-        let path = entry.path();
-        check_kind(&path, kind)?;
-        if kind.is_dir() {
-            let too_deep = || io::Error::other(format!("{} is no folder of an archive; remove it", path.display()));
-            check_below(&path, depth.checked_sub(1).ok_or_else(too_deep)?)?;
+/// A list that is under way.
+struct Walk {
+    /// The folders that are being read, the outermost first.
+    open: Vec<(Name, ReadDir)>,
+    after: Option<Name>,
+}
+
+impl Walk {
+    /// Some more objects, and what is left; none at the end.
+    fn next_part(mut self) -> io::Result<Option<(Vec<ObjectMeta>, Self)>> {
+        let mut part = Vec::new();
+        while part.len() < LISTED_AT_A_TIME
+            && let Some((folder, entries)) = self.open.last_mut()
+        {
+            let Some(entry) = entries.next().transpose()? else {
+                self.open.pop();
+                continue;
+            };
+            let location = name_of(folder, &entry)?;
+            let Some(kind) = if_there(entry.file_type())? else { continue };
+            check_kind(&entry.path(), kind)?;
+            if kind.is_dir() {
+                self.enter(location, &entry.path())?;
+            } else if !is_being_written(&location)
+                && self.after.as_ref().is_none_or(|after| location > *after)
+                && let Some(found) = if_there(entry.metadata())?
+            {
+                let last_modified = found.modified()?.into();
+                part.push(ObjectMeta { location, last_modified, size: found.len(), e_tag: None, version: None });
+            }
         }
+        Ok((!part.is_empty()).then_some((part, self)))
     }
-    Ok(())
+
+    fn enter(&mut self, folder: Name, path: &Path) -> io::Result<()> {
+        if self.open.len() > MOST_DEPTH {
+            return Err(io::Error::other(format!("{} is no folder of an archive; remove it", path.display())));
+        }
+        self.open.extend(if_there(fs::read_dir(path))?.map(|entries| (folder, entries)));
+        Ok(())
+    }
+}
+
+fn name_of(folder: &Name, entry: &DirEntry) -> io::Result<Name> {
+    Name::parse(format!("{folder}/{}", entry.file_name().display())).map_err(io::Error::other)
+}
+
+/// `object_store` writes an object under its name with `#` and a number, and gives it its own name once it is whole.
+fn is_being_written(name: &Name) -> bool {
+    let number = name.filename().and_then(|file| file.split_once('#'));
+    number.is_some_and(|(_, number)| !number.is_empty() && number.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
 /// Not only links: who opens a FIFO waits for ever.
@@ -117,7 +193,7 @@ mod tests {
     use std::{os::unix::fs::symlink, process::Command};
 
     use bytes::Bytes;
-    use futures::TryStreamExt as _;
+    use rustix::fs::mkdirat;
     use tempfile::TempDir;
 
     use super::*;
@@ -155,6 +231,49 @@ mod tests {
         }
         assert!(outside.path().join("data").exists());
         assert!(!outside.path().join("new").exists());
+    }
+
+    async fn sorted(names: impl futures::Stream<Item = Result<String, crate::DestinationError>>) -> Vec<String> {
+        let mut names: Vec<String> = names.try_collect().await.unwrap();
+        names.sort();
+        names
+    }
+
+    /// No call takes a path as long as theirs, which stands for a damaged inode, or a file server that is away for a moment.
+    #[tokio::test]
+    async fn what_cannot_be_looked_at_by_its_path_is_not_left_out_of_a_list() {
+        let root = TempDir::new().unwrap();
+        let mut folder = "a".to_owned();
+        while root.path().join(&folder).as_os_str().len() < 3900 {
+            folder = format!("{folder}/{}", "a".repeat(100));
+        }
+        fs::create_dir_all(root.path().join(&folder)).unwrap();
+        let (parent, long) = (fs::File::open(root.path().join(&folder)).unwrap(), "b".repeat(250));
+        let (destination, name) = (destination_in(root.path()), format!("{folder}/{long}"));
+
+        openat(&parent, &long, OFlags::CREATE | OFlags::WRONLY, Mode::RUSR).unwrap();
+        assert_eq!(sorted(destination.list(&folder).unwrap()).await, [name.as_str()]);
+
+        unlinkat(&parent, &long, AtFlags::empty()).unwrap();
+        mkdirat(&parent, &long, Mode::RWXU).unwrap();
+        assert_eq!(destination.folders(&folder).await.unwrap(), [name]);
+        destination.list(&folder).unwrap().try_collect::<Vec<_>>().await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn a_long_list_has_every_whole_object_once() {
+        let root = TempDir::new().unwrap();
+        fs::create_dir_all(root.path().join("a/inner")).unwrap();
+        let mut names: Vec<_> = (0..=LISTED_AT_A_TIME).map(|number| format!("a/{number:04}")).collect();
+        names.push("a/inner/last".to_owned());
+        for name in names.iter().map(String::as_str).chain(["a/0000#1", "beside"]) {
+            fs::write(root.path().join(name), "").unwrap();
+        }
+        let destination = destination_in(root.path());
+        assert_eq!(sorted(destination.list("a").unwrap()).await, names);
+        assert_eq!(sorted(destination.list_after("a", "a/0006").unwrap()).await, names[7..]);
+        assert!(sorted(destination.list("none").unwrap()).await.is_empty());
+        assert_eq!(destination.folders("").await.unwrap(), ["a"]);
     }
 
     #[test]
