@@ -10,8 +10,6 @@ use crate::seal::{Checksum, Seal};
 
 /// Bytes of a state that are in memory at a time.
 const PIECE: usize = 256 << 10;
-/// The most bytes of a state that are taken into memory as a whole.
-const MAX_WHOLE_BYTES: u64 = 1 << 30;
 
 /// A machine's state as it was at a moment, to be written while the machine goes on.
 pub trait State: Send + 'static {
@@ -124,16 +122,14 @@ impl StateReader {
         Self { piece: state, rest: None, failed: None }
     }
 
-    /// All that was not read yet, for states that are small.
+    /// All that was not read yet, for states that are written from memory as a whole. However much that is: the log before a
+    /// snapshot is purged, so a replica that refused its own would never start again.
     ///
     /// # Errors
     ///
-    /// A sentence: it cannot be read, or is of more than a GiB.
+    /// A sentence: it cannot be read.
     pub fn whole(&mut self) -> Result<Bytes, String> {
         let left = self.rest.as_ref().map_or(0, |(saved, at)| saved.length() - at);
-        if left > MAX_WHOLE_BYTES {
-            return Err(format!("a state of {left} bytes is too much"));
-        }
         let wanted = self.piece.len() + usize::try_from(left).map_err(|error| error.to_string())?;
         self.have("state", wanted).map_err(|error| error.to_string())?;
         Ok(std::mem::take(&mut self.piece))
@@ -233,6 +229,40 @@ mod tests {
         assert!(from.u8("a").is_err());
         assert_eq!(StateReader::new(saved.clone()).whole().unwrap(), out[4..]);
         assert_eq!(in_memory(&saved).unwrap(), out[4..]);
+    }
+
+    /// A file of so many zeros. It leaves a new buffer as it is, which takes no memory so.
+    #[derive(Debug)]
+    struct Zeros(u64);
+
+    impl DiskFile for Zeros {
+        fn length(&self) -> io::Result<u64> {
+            Ok(self.0)
+        }
+
+        fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<()> {
+            Ok(())
+        }
+
+        fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn allocate(&self, _: u64) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    /// Nothing keeps a catalogue from growing so large, nor its snapshot from being written.
+    #[test]
+    fn a_state_of_more_than_a_gibibyte_is_read_as_a_whole() {
+        let bytes: u64 = (1 << 30) + 1;
+        let mut from = StateReader::new(Saved::new(Arc::new(Zeros(bytes)), 0, bytes));
+        assert_eq!(from.whole().map(|state| state.len() as u64), Ok(bytes));
     }
 
     #[test]

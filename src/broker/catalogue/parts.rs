@@ -9,7 +9,7 @@ use super::{
     restoration::RestoredFormation,
 };
 
-/// The most bytes of all parts: a snapshot that has them is read as a whole, and may have 1 GiB.
+/// The most bytes of all parts: a snapshot has them, and earlier builds read none of more than 1 GiB.
 const MOST_BYTES: usize = 1023 << 20;
 
 /// What has come of another cluster's catalogue.
