@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, path::Path};
 use ferrymq_journal::{Disk, atomic_file};
 
 /// The name of the file, in the data directory.
-const NAME: &str = "archived.json";
+pub(crate) const NAME: &str = "archived.json";
 
 /// The first entry of each group that is not archived. Nothing where there is no such file, or none that can be understood:
 /// then all is kept.

@@ -10,7 +10,10 @@ use ferrymq_journal::{Disk, OpenError, is_journal, relocate, remove_spares};
 use ferrymq_replication::{remove_left_behind, task};
 
 use super::record::{Record, State};
-use crate::identity::{self, IdentityFile, is_full};
+use crate::{
+    archiving::noted,
+    identity::{self, IdentityFile, is_full},
+};
 
 /// The directories in a node's data.
 const JOURNAL: &str = "journal";
@@ -94,6 +97,8 @@ impl Directory {
         self.disk.create_directory(&set).map_err(failed(&set))?;
         // Who the node was goes first: no start finds it with a part of its data.
         self.move_files(&self.path, &set, |name| identity::NAMES.contains(&name)).map_err(failed(&set))?;
+        // The logs that come next may be of another history, of which the archive has nothing.
+        self.move_files(&self.path, &set, |name| name == noted::NAME).map_err(failed(&set))?;
         self.move_files(&self.snapshots(), &set.join(SNAPSHOTS), |_| true).map_err(failed(&set))?;
         relocate(&*self.disk, &self.journal(), &set.join(JOURNAL))?;
         let bytes = self.bytes_of(&set).map_err(failed(&set))?;

@@ -1,6 +1,7 @@
 //! Damage, on a disk that fails at every point.
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{Arc, mpsc},
     time::Duration,
@@ -16,6 +17,7 @@ use super::{
     verify,
 };
 use crate::{
+    archiving::noted,
     identity::{Identity, IdentityFile, Membership},
     node::{Settings, StartError, fixture},
 };
@@ -64,12 +66,14 @@ fn damaged_data_is_set_aside_whole_wherever_the_power_fails() {
     for operation in 1.. {
         let disk = SimulatedDisk::new(operation);
         node(&disk, 3);
+        noted::write(&disk, Path::new(DIRECTORY), &BTreeMap::from([(1, 7)])).unwrap();
         assert!(disk.flip_bit(&segment(3), 100, 1));
         disk.lose_power_at(operation);
         let survived = open(&settings(&disk)).is_ok();
         let disk = disk.power_loss();
         let opened = open(&settings(&disk)).unwrap();
         assert!(opened.store.is_empty(), "{operation}");
+        assert_eq!(noted::read(&disk, Path::new(DIRECTORY)), BTreeMap::new(), "{operation}: nothing is archived yet");
         assert_ne!(opened.identity.uuid, "old");
         assert_eq!(opened.identity.membership, None);
         let damage = opened.damage.unwrap();
