@@ -7,7 +7,6 @@ use std::{
 };
 
 use ferrymq_core::{ExchangeKind, ExchangeName, LogDeclaration, QueueName, Refusal, RoutingKey};
-use ferrymq_queue::QueueId;
 use futures::future::{join_all, try_join_all};
 use tokio::time::timeout;
 
@@ -236,12 +235,8 @@ impl Inner {
     /// The messages of queues, by their numbers; without those whose leader does not say so in time. By one question to each shard,
     /// all at a time: each attempt begins anew, and would not get past a question for each queue, or a deletion that is denied.
     async fn messages_in(&self, queues: &[QueuePlace]) -> HashMap<u64, u64> {
-        let mut by_shard: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-        for queue in queues {
-            by_shard.entry(queue.shard).or_default().push(queue.id.get());
-        }
         let mut asked = Vec::new();
-        for (shard, ids) in by_shard {
+        for (shard, ids) in by_shard(queues.iter().map(|queue| (queue.shard, queue.id.get()))) {
             asked.push(async move {
                 // As for a client: a leader that has paused would count the queues, and not delete them.
                 let counts = timeout(COUNTED_WITHIN, self.count(shard, ids.clone(), true)).await;
@@ -256,12 +251,8 @@ impl Inner {
     /// By one request to each shard, all at a time. Whoever asks waits some seconds only, and each attempt begins anew: with one
     /// commit after the other, none would get to what comes behind this.
     async fn create_queues_of(&self, spec: &TopicSpec) -> Result<(), Refusal> {
-        let mut by_shard: BTreeMap<u32, Vec<QueueId>> = BTreeMap::new();
-        for queue in self.queues_of_topic(spec)? {
-            by_shard.entry(queue.shard).or_default().push(queue.id);
-        }
         let mut created = Vec::new();
-        for (shard, queues) in by_shard {
+        for (shard, queues) in by_shard(self.queues_of_topic(spec)?.iter().map(|queue| (queue.shard, queue.id))) {
             created.push(async move {
                 // What an earlier attempt has put may wait still, for a leader: no more is to gather behind it.
                 self.until_taken_effect(shard).await?;
@@ -288,10 +279,7 @@ impl Inner {
     pub(super) async fn topic_views(&self, specs: Vec<TopicSpec>) -> Result<Vec<TopicView>, TopicRefusal> {
         let found: Vec<Found> =
             self.catalogue(|catalogue| specs.into_iter().map(|spec| Found::of(catalogue, spec)).collect())?;
-        let mut by_shard: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-        for place in found.iter().flat_map(Found::places) {
-            by_shard.entry(place.shard).or_default().push(place.id);
-        }
+        let by_shard = by_shard(found.iter().flat_map(Found::places).map(|place| (place.shard, place.id)));
         let reports = self.gather_reports().await;
         let led = Led::by_shard(&reports);
         let shards: BTreeMap<u32, ShardView> = self.catalogue(|catalogue| {
@@ -440,6 +428,15 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// The queues of each shard, in the order in which they come.
+fn by_shard<Id>(queues: impl Iterator<Item = (u32, Id)>) -> BTreeMap<u32, Vec<Id>> {
+    let mut by_shard: BTreeMap<u32, Vec<Id>> = BTreeMap::new();
+    for (shard, id) in queues {
+        by_shard.entry(shard).or_default().push(id);
+    }
+    by_shard
 }
 
 fn place_of(catalogue: &Catalogue, host: &str, name: &str) -> Option<QueuePlace> {
