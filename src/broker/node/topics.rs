@@ -390,7 +390,11 @@ impl Inner {
         if if_empty {
             for queue in &queues {
                 let Some(&messages) = counted.get(&queue.id.get()) else {
-                    let why = format!("queue '{}' has no leader; wait until a majority of its brokers run", queue.name);
+                    let why = format!(
+                        "queue '{}' has no leader, or that did not count it within {} s; see that a majority of its brokers run",
+                        queue.name,
+                        COUNTED_WITHIN.as_secs()
+                    );
                     return Err(TopicRefusal::Unavailable(why));
                 };
                 if messages > 0 && !left_out.contains(&queue.name) {
