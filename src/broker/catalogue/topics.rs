@@ -1,6 +1,9 @@
 //! The effect of declaring and removing a topic: all of it, or nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use ferrymq_queue::QueueId;
 
@@ -226,33 +229,38 @@ impl Catalogue {
     /// Finds the [drift](Self::drift) of a topic, at the cost of all its bindings.
     pub(super) fn compare(&self, topic: &TopicSpec) -> String {
         let host = &topic.virtual_host;
-        let mut wrong = Vec::new();
+        let (mut wrong, mut more) = (Vec::new(), 0_usize);
+        let mut note = |difference: fmt::Arguments<'_>| {
+            if wrong.len() < MOST_NAMED {
+                wrong.push(difference.to_string());
+            } else {
+                more += 1;
+            }
+        };
         match self.exchange(host, &topic.name) {
-            None => wrong.push(format!("exchange {} is missing", topic.name)),
+            None => note(format_args!("exchange {} is missing", topic.name)),
             Some(current) if exchange_differs(&topic.name, &exchange_of(topic), current).is_some() => {
-                wrong.push(format!("exchange {} is another one", topic.name));
+                note(format_args!("exchange {} is another one", topic.name));
             }
             Some(_) => {}
         }
         for queue in &topic.queues {
             if self.queue(host, &queue.name).is_none() {
-                wrong.push(format!("queue {} is missing", queue.name));
+                note(format_args!("queue {} is missing", queue.name));
             }
         }
         for partition in self.missing_partitions(topic) {
-            wrong.push(format!("partition {partition} is missing"));
+            note(format_args!("partition {partition} is missing"));
         }
         let wanted = topic.wanted_bindings();
         let Some(content) = self.records.virtual_hosts.get(host) else { return "the virtual host is missing".into() };
         for binding in wanted.difference(&content.bindings) {
-            wrong.push(format!("queue {} is not bound to {} by '{}'", binding.queue, binding.exchange, binding.key));
+            note(format_args!("queue {} is not bound to {} by '{}'", binding.queue, binding.exchange, binding.key));
         }
         for binding in self.undeclared_bindings(topic, &wanted) {
-            wrong.push(format!("queue {} is bound to {} by '{}' too", binding.queue, binding.exchange, binding.key));
+            note(format_args!("queue {} is bound to {} by '{}' too", binding.queue, binding.exchange, binding.key));
         }
-        if wrong.len() > MOST_NAMED {
-            let more = wrong.len() - MOST_NAMED;
-            wrong.truncate(MOST_NAMED);
+        if more > 0 {
             wrong.push(format!("and {more} more"));
         }
         wrong.join("; ")
