@@ -320,6 +320,13 @@ impl Channels {
         self.slots.get(number).map_or(0, |slot| slot.published_before)
     }
 
+    /// The numbers of those that have consumers.
+    pub(crate) fn consuming(&self) -> Vec<u16> {
+        let consumes =
+            |number: &u16| matches!(self.place(*number), Place::Open(channel) if !channel.consumers.is_empty());
+        self.slots.numbers().filter(consumes).collect()
+    }
+
     /// All open channels.
     pub(crate) fn open(&mut self) -> impl Iterator<Item = &mut Channel> {
         self.slots.all().filter_map(|slot| match &mut slot.place {

@@ -33,10 +33,26 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 Ok(()) => self.read_on().await,
                 failed => failed,
             };
+            let served = match served {
+                // What was asked before is done by now, or has had its time.
+                Err(Stop::ClosedByClient) if !self.has_waiting() => self.close().await,
+                served => served,
+            };
             if let Err(stop) = served {
                 return stop;
             }
         }
+    }
+
+    /// Ends a connection that its client has closed, once it is decided which auto-delete queues go with its consumers: whoever
+    /// declares one of them after the answer gets a queue that stays.
+    async fn close(&mut self) -> Result<(), Stop> {
+        channel_class::close_consuming(self).await?;
+        if !self.has_waiting() {
+            return Err(Stop::ClosedByClient);
+        }
+        self.end_soon(Stop::ClosedByClient);
+        Ok(())
     }
 
     /// Waits for more, once nothing keeps what was read.

@@ -81,6 +81,18 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     release(link, number, *channel, false).await
 }
 
+/// Closes the channels that have consumers, without a word to the client, which has closed their connection.
+pub(crate) async fn close_consuming<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'_, S, T>,
+) -> Result<(), Stop> {
+    for number in link.channels.consuming() {
+        if let Some(channel) = link.channels.put(number, Place::Closing) {
+            release(link, number, *channel, false).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Its consumers go first, so that nothing that is given back comes to them again. Only the answer to the client, where it
 /// asked, waits to hear which queues went with them: one of these may have no leader.
 async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(

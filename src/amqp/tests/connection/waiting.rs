@@ -118,6 +118,39 @@ async fn a_channel_whose_cancels_wait_stops_all_its_consumers_and_gives_back_wha
     assert!(matches!(answer, Ok(Method::ChannelCloseOk(_))), "{answer:?}");
 }
 
+/// A client that holds a message of the queue `q` on a channel with a high number, and has closed its connection; its cancel waits.
+async fn closing_consumer(broker: &FakeBroker) -> Client {
+    let mut client = Client::with_channel(broker).await;
+    client.declare(1, "q").await;
+    client.publish(1, "q", b"held").await;
+    client.open(100).await;
+    client.consume(100, "q", "q").await;
+    assert_eq!(client.delivered(100).await.1, "held");
+    broker.hold_cancels();
+    client.send(0, ConnectionClose::default()).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_close_of_a_connection_is_answered_once_it_is_decided_what_goes_with_its_consumers() {
+    let broker = FakeBroker::new();
+    let mut client = closing_consumer(&broker).await;
+    let early = tokio::time::timeout(Duration::from_secs(1), client.method(0)).await;
+    assert!(early.is_err(), "{early:?}");
+    assert_eq!(broker.depth("q"), Some((1, 0)), "what it held goes back at once");
+    broker.release_cancels();
+    let answer = tokio::time::timeout(Duration::from_millis(1), client.method(0)).await;
+    assert!(matches!(answer, Ok(Method::ConnectionCloseOk(_))), "{answer:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_close_of_a_connection_is_answered_though_that_is_never_decided() {
+    let broker = FakeBroker::new();
+    let mut client = closing_consumer(&broker).await;
+    let answer = tokio::time::timeout(Duration::from_secs(21), client.method(0)).await;
+    assert!(matches!(answer, Ok(Method::ConnectionCloseOk(_))), "{answer:?}");
+}
+
 #[tokio::test]
 async fn what_was_asked_before_a_connection_is_closed_is_done_before() {
     let broker = FakeBroker::new();
