@@ -82,7 +82,7 @@ spec:
                   nullable: true
                   type: integer
                 completionTime:
-                  description: "When it was complete: it has what was confirmed before `startTime`, and nothing that was confirmed later than this."
+                  description: "When it was complete. It has each queue as that was at some moment between `startTime` and this, not all at the same."
                   format: date-time
                   nullable: true
                   type: string
