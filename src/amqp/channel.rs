@@ -320,11 +320,9 @@ impl Channels {
         self.slots.get(number).map_or(0, |slot| slot.published_before)
     }
 
-    /// The numbers of those that have consumers.
-    pub(crate) fn consuming(&self) -> Vec<u16> {
-        let consumes =
-            |number: &u16| matches!(self.place(*number), Place::Open(channel) if !channel.consumers.is_empty());
-        self.slots.numbers().filter(consumes).collect()
+    /// The numbers of those that are open.
+    pub(crate) fn open_numbers(&self) -> Vec<u16> {
+        self.slots.numbers().filter(|number| matches!(self.place(*number), Place::Open(_))).collect()
     }
 
     /// All open channels.

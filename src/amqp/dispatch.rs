@@ -47,7 +47,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     /// Ends a connection that its client has closed, once it is decided which auto-delete queues go with its consumers: whoever
     /// declares one of them after the answer gets a queue that stays.
     async fn close(&mut self) -> Result<(), Stop> {
-        channel_class::close_consuming(self).await?;
+        channel_class::close_all(self).await?;
         if !self.has_waiting() {
             return Err(Stop::ClosedByClient);
         }

@@ -62,7 +62,7 @@ pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         link.send(number, ChannelCloseOk {});
         return Ok(());
     };
-    release(link, number, *channel, true).await
+    release(link, number, channel, true).await
 }
 
 /// Closes a channel whose client did wrong. Until it answers, what it sends there is passed over.
@@ -78,49 +78,30 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let (class_id, method_id) = exception.method;
     let close = ChannelClose { reply_code: exception.code.number(), reply_text: text.into(), class_id, method_id };
     link.send(number, close);
-    release(link, number, *channel, false).await
+    release(link, number, channel, false).await
 }
 
-/// Closes the channels that have consumers, without a word to the client, which has closed their connection.
-pub(crate) async fn close_consuming<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+/// Closes all channels, without a word to the client, which has closed their connection. What they hold goes back together and
+/// in its order: another consumer may wait for it.
+pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'_, S, T>,
 ) -> Result<(), Stop> {
-    for number in link.channels.consuming() {
-        if let Some(channel) = link.channels.put(number, Place::Closing) {
-            release(link, number, *channel, false).await?;
-        }
-    }
-    Ok(())
+    let numbers = link.channels.open_numbers();
+    let channels = numbers.into_iter().filter_map(|number| link.channels.put(number, Place::Closing)).collect();
+    let decided = let_go(link, channels);
+    link.settle_later(Settlement::Requeue, |ids| ids.sort_unstable());
+    link.ask(0, decided, |_, ()| Ok(())).await
 }
 
-/// Its consumers go first, so that nothing that is given back comes to them again. Only the answer to the client, where it
-/// asked, waits to hear which queues went with them: one of these may have no leader.
+/// Only the answer to the client, where it asked, waits to hear which queues went with the channel's consumers: one of these may
+/// have no leader.
 async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'_, S, T>,
     number: u16,
-    mut channel: Channel,
+    channel: Box<Channel>,
     answer: bool,
 ) -> Result<(), Stop> {
-    if let Some(content) = channel.incoming.take().and_then(|incoming| incoming.content) {
-        link.incoming.give_back(content.gathered());
-    }
-    channel.keeping.give_back(&mut link.kept);
-    let (session, mut cancels) = (link.session, Vec::with_capacity(channel.consumers.len()));
-    for (id, consumer) in std::mem::take(&mut channel.consumers) {
-        link.unread.orphan(id, &consumer.room);
-        // Its room is the memory of what waits here.
-        cancels.push((session.cancel(id), consumer.room));
-    }
-    link.settle_later(Settlement::Requeue, |ids| {
-        ids.extend(channel.unsettled.drain().map(|(id, _)| id));
-        ids.extend(channel.held.iter().map(|(_, delivery)| delivery.id));
-    });
-    link.settle_now();
-    let decided = async move {
-        for (cancel, _room) in cancels {
-            cancel.await;
-        }
-    };
+    let decided = let_go(link, vec![channel]);
     let released = move |link: &mut Link<'_, S, T>, ()| {
         if answer {
             link.send(number, ChannelCloseOk {});
@@ -128,4 +109,34 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         Ok(())
     };
     link.ask(number, decided, released).await
+}
+
+/// Cancels the consumers of channels. What these hold goes back with the next request, so that it does not come to them again.
+/// Gives what waits until it is decided which queues go with them.
+#[allow(clippy::vec_box, reason = "channels are kept in boxes")]
+fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'a, S, T>,
+    channels: Vec<Box<Channel>>,
+) -> impl Future<Output = ()> + Send + use<'a, S, T> {
+    let (session, mut cancels) = (link.session, Vec::new());
+    for mut channel in channels {
+        if let Some(content) = channel.incoming.take().and_then(|incoming| incoming.content) {
+            link.incoming.give_back(content.gathered());
+        }
+        channel.keeping.give_back(&mut link.kept);
+        for (id, consumer) in std::mem::take(&mut channel.consumers) {
+            link.unread.orphan(id, &consumer.room);
+            // Its room is the memory of what waits here.
+            cancels.push((session.cancel(id), consumer.room));
+        }
+        link.settle_later(Settlement::Requeue, |ids| {
+            ids.extend(channel.unsettled.drain().map(|(id, _)| id));
+            ids.extend(channel.held.iter().map(|(_, delivery)| delivery.id));
+        });
+    }
+    async move {
+        for (cancel, _room) in cancels {
+            cancel.await;
+        }
+    }
 }

@@ -151,6 +151,28 @@ async fn the_close_of_a_connection_is_answered_though_that_is_never_decided() {
     assert!(matches!(answer, Ok(Method::ConnectionCloseOk(_))), "{answer:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn what_the_channels_of_a_closed_connection_held_comes_to_the_next_consumer_in_its_order() {
+    const BODIES: [&str; 4] = ["1", "2", "3", "4"];
+    let broker = FakeBroker::new();
+    let (mut client, mut next) = (Client::with_channel(&broker).await, Client::with_channel(&broker).await);
+    client.open(2).await;
+    client.declare(1, "q").await;
+    for body in BODIES {
+        client.publish(1, "q", body.as_bytes()).await;
+    }
+    client.sync(1).await;
+    for channel in [1, 2, 1, 2] {
+        client.ask(channel, BasicGet { queue: "q".into(), ..Default::default() }).await;
+        client.content(channel).await;
+    }
+    next.consume(1, "q", "next").await;
+    assert!(matches!(client.ask(0, ConnectionClose::default()).await, Method::ConnectionCloseOk(_)));
+    for body in BODIES {
+        assert_eq!(next.delivered(1).await.1, body);
+    }
+}
+
 #[tokio::test]
 async fn what_was_asked_before_a_connection_is_closed_is_done_before() {
     let broker = FakeBroker::new();
