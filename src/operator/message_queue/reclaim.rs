@@ -1,5 +1,5 @@
 //! Volumes go with their `MessageQueue` where it says so when it is deleted: the operator deletes their claims then, under a
-//! finalizer, and only those that it has marked before. Claims have no owner, as the garbage collector reads no policy: whatever
+//! finalizer, and only where it has marked some before. Claims have no owner, as the garbage collector reads no policy: whatever
 //! fails, they stay. See docs/decisions/0025-the-operator-deletes-volumes.md.
 
 use std::{collections::BTreeSet, fmt::Debug, sync::Arc};
@@ -110,8 +110,12 @@ pub(crate) async fn let_go(
         // One in doubt may be of this cluster after all, and is worth little without the others.
         let they_go =
             they_go && !claims.values().any(|claim| is_in_doubt(claim) && claim.metadata.deletion_timestamp.is_none());
-        for claim in claims.values() {
-            if they_go && goes_with(claim, &uid) {
+        let (marked, mut others): (Vec<_>, Vec<_>) = claims.values().partition(|claim| goes_with(claim, &uid));
+        let some_go = !marked.is_empty();
+        // The marked ones last: where this breaks off, they tell of the others.
+        others.extend(marked);
+        for claim in others {
+            if they_go && (goes_with(claim, &uid) || (some_go && was_made_for(&resource, claim))) {
                 let state = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
                 delete(&api, "PersistentVolumeClaim", &claim.name_any(), state).await?;
             } else if is_owned(claim) {
@@ -180,6 +184,15 @@ fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
     claim.metadata.deletion_timestamp.is_none()
         && (claim.annotations().get(GOES_WITH_ANNOTATION).is_some_and(|marked| marked == uid)
             || claim.owner_references().iter().any(|owner| owner.uid == uid))
+}
+
+/// Whether a claim was made empty for this resource, and does not go anyway. It goes with those that are marked, though it was made
+/// too late for that: it is of no use without them, and the next cluster of that name would take it for all that is left of one.
+fn was_made_for(resource: &Watched<MessageQueue>, claim: &PersistentVolumeClaim) -> bool {
+    let Watched::Readable(resource) = resource else { return false };
+    let is_newer =
+        claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made > since);
+    is_newer && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim)
 }
 
 /// Whether a claim was found to have a volume that may be of another cluster.

@@ -1,4 +1,5 @@
-//! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused.
+//! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused, and
+//! one that is deleted just after it has grown.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::{
     objects::uid,
     world::{Shared, World, lock, operate, pass},
 };
-use crate::fixture::resource;
+use crate::{fixture::resource, names::GOES_WITH_ANNOTATION};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -106,4 +107,31 @@ async fn a_stateful_set_goes_only_when_its_pods_have_another_owner_and_the_next_
         until(&world, "the pods go with their StatefulSet", |world| owners(world) == alone).await;
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_that_was_made_too_late_to_be_marked_goes_with_the_others_unless_it_was_given() {
+    const LATE: &str = "persistentvolumeclaims/data-orders-3";
+    for (policy, is_given, left) in [("Delete", false, 0), ("Delete", true, 1), ("Retain", false, 4)] {
+        let world = World::new(1, None);
+        under(&world, async {
+            make_cluster(&world, policy).await;
+            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["replicas"] = json!(4));
+            until(&world, "it has grown", |world| world.unsettled().is_none()).await;
+            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["paused"] = json!(true));
+            pass(&world, MINUTE).await;
+            lock(&world).objects.edit(LATE, |claim| {
+                claim["metadata"]["annotations"].as_object_mut().unwrap().remove(GOES_WITH_ANNOTATION);
+                if is_given {
+                    claim["spec"]["dataSource"] = json!({"kind": "VolumeSnapshot", "name": "another"});
+                }
+            });
+            lock(&world).judge_end();
+            lock(&world).objects.delete(CLUSTER, &json!({})).unwrap();
+            until(&world, "the cluster is gone", |world| world.objects.get(CLUSTER).is_none()).await;
+            pass(&world, MINUTE).await;
+        })
+        .await;
+        assert_eq!(lock(&world).objects.of("persistentvolumeclaims").len(), left, "{policy}, given: {is_given}");
+    }
 }
