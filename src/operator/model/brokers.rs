@@ -126,7 +126,7 @@ impl Cluster {
             let free: Vec<u64> =
                 staying.iter().copied().filter(|node| up.contains(node) && !shard.voters.contains(node)).collect();
             if let (Some(leaves), Some(new)) = (leaves, chance.pick(&free).copied())
-                && shard.whole.len() == shard.voters.len()
+                && shard.voters.iter().all(|voter| *voter == leaves || shard.whole.contains(voter))
                 && chance.one_in(8)
             {
                 shard.replace(leaves, new);

@@ -201,6 +201,25 @@ async fn of_two_nodes_one_goes_on_alone_once_the_other_has_left() {
     .await;
 }
 
+/// The operator counts on it: it does not replace the pod of a broker that cannot start, and is to go.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_away_is_emptied_from_the_other_mirrors_and_can_go() {
+    in_time(async {
+        let mut cluster = Cluster::with_segments(5, 1 << 20).await;
+        let mut publisher = filled(&cluster, 40).await;
+        cluster.stop(4).await;
+        publisher.publish("a", "what it lacks").await;
+        publisher.all_confirmed().await;
+        cluster.node(0).drain(4, true).await.unwrap();
+        while cluster.node(0).remove_node(4).await.is_err() || cluster.seen(4).await.is_some() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cluster.all_healthy().await;
+        assert_eq!(cluster.client(1).await.take_all(&QUEUES, 41).await.len(), 41);
+    })
+    .await;
+}
+
 /// Whoever hears that it holds nothing deletes its volume.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_away_with_the_only_mirror_of_a_shard_does_not_count_as_emptied() {
