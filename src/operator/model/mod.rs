@@ -12,8 +12,8 @@
 //! ```
 //!
 //! `admission.rs` denies what is written, for a while. `events.rs` has events, and keeps what is secret out of them.
-//! `flaw.rs` has faults that are put back on purpose, each of which must be noticed. `between_sets.rs` has stories that
-//! are written down, as seeds seldom tell them.
+//! `flaw.rs` has faults that are put back on purpose, each of which must be noticed. `stories.rs` has schedules that are
+//! written down, as seeds seldom come to them.
 //!
 //! Each seed has a process of its own: libraries count what they did in one, and do otherwise by it.
 //! `FERRYMQ_MODEL_SEEDS=1000` tries so many fresh seeds, and one is run again so, with all that happens:
@@ -27,7 +27,6 @@
 mod admin;
 mod admission;
 mod api_server;
-mod between_sets;
 mod brokers;
 mod events;
 mod flaw;
@@ -35,6 +34,7 @@ mod judge;
 mod kubernetes;
 mod objects;
 mod schedule;
+mod stories;
 mod world;
 
 use std::{env, ops::Range, process::Command, sync::Mutex, thread};
