@@ -115,6 +115,8 @@ pub(crate) async fn let_go(
         // The marked ones last: where this breaks off, they tell of the others.
         others.extend(marked);
         for claim in others {
+            // One that was made too late to be marked is of no use without those that are, and the next cluster of that name
+            // would take it for all that is left of one.
             if they_go && (goes_with(claim, &uid) || (some_go && was_made_for(&resource, claim))) {
                 let state = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
                 delete(&api, "PersistentVolumeClaim", &claim.name_any(), state).await?;
@@ -186,13 +188,12 @@ fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
             || claim.owner_references().iter().any(|owner| owner.uid == uid))
 }
 
-/// Whether a claim was made empty for this resource, and does not go anyway. It goes with those that are marked, though it was made
-/// too late for that: it is of no use without them, and the next cluster of that name would take it for all that is left of one.
-fn was_made_for(resource: &Watched<MessageQueue>, claim: &PersistentVolumeClaim) -> bool {
-    let Watched::Readable(resource) = resource else { return false };
+/// Whether a claim was made empty for this resource, and does not go anyway. One that is older is of an earlier cluster, and was
+/// kept; one that was given, or is in doubt, may hold another cluster.
+pub(super) fn was_made_for(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let is_newer =
         claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made > since);
-    is_newer && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim)
+    is_newer && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim) && !is_in_doubt(claim)
 }
 
 /// Whether a claim was found to have a volume that may be of another cluster.
@@ -300,13 +301,13 @@ fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> boo
 
 /// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
 /// named by somebody.
-pub(super) fn was_given(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn was_given(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let was_there = is_older(claim, resource) || !claim.annotations().contains_key(CHOSEN_ANNOTATION);
     spec.data_source.is_some() || spec.data_source_ref.is_some() || (spec.volume_name.is_some() && was_there)
 }
 
-fn is_older(claim: &PersistentVolumeClaim, resource: &MessageQueue) -> bool {
+fn is_older(claim: &PersistentVolumeClaim, resource: &impl Resource) -> bool {
     claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made < since)
 }
 

@@ -212,25 +212,20 @@ fn clear(observed: &Observed, members: &BTreeSet<u32>) -> Option<Step> {
     clear.map(|(ordinal, _)| Step::Clear(*ordinal))
 }
 
-/// A volume of this ordinal or a later one, which was made for a broker that never came in and that nobody asks for any more. One
-/// that is older than the `MessageQueue` is of an earlier cluster, and was kept; one that was given, or is in doubt, may hold
-/// another cluster. Only where the brokers that there are to be have all that there is: what they say is of now then, and not of a
-/// time before somebody came in.
+/// A volume of this ordinal or a later one, which was made for a broker that never came in and that nobody asks for any more.
+/// Only where the brokers that there are to be have all that there is: what they say is of now then, and not of a time before
+/// somebody came in.
 fn clear_unused(wanted: u32, first: u32, observed: &Observed, view: &ClusterStatus) -> Option<Step> {
     #[cfg(test)]
     if crate::model::Flaw::LeaveVolumes.is_set() {
         return None;
     }
     let resource = observed.resource.as_ref()?;
-    let since = resource.creation_timestamp()?;
     let is_whole = view.shards.iter().all(|shard| shard.healthy) && (0..wanted).all(|ordinal| observed.serves(ordinal));
-    let unused = observed.claims.range(first..).find(|(ordinal, claim)| {
-        claim.metadata.deletion_timestamp.is_none()
-            && claim.creation_timestamp().is_some_and(|made| made > since)
-            && !reclaim::was_given(resource, claim)
-            && !reclaim::is_in_doubt(claim)
-            && !observed.pods.contains_key(ordinal)
-    });
+    let unused = observed
+        .claims
+        .range(first..)
+        .find(|(ordinal, claim)| reclaim::was_made_for(resource, claim) && !observed.pods.contains_key(ordinal));
     unused.filter(|_| is_whole).map(|(ordinal, _)| Step::Clear(*ordinal))
 }
 

@@ -112,13 +112,20 @@ async fn a_stateful_set_goes_only_when_its_pods_have_another_owner_and_the_next_
 #[tokio::test(start_paused = true)]
 async fn a_volume_that_was_made_too_late_to_be_marked_goes_with_the_others_unless_it_was_given() {
     const LATE: &str = "persistentvolumeclaims/data-orders-3";
-    for (policy, is_given, left) in [("Delete", false, 0), ("Delete", true, 1), ("Retain", false, 4)] {
+    let paused = ("paused", json!(true));
+    let unreadable = ("listeners", json!([{"name": "mqtt", "protocol": "mqtt", "port": 1883}]));
+    for (policy, (field, value), is_given, left) in [
+        ("Delete", &paused, false, 0),
+        ("Delete", &unreadable, false, 0),
+        ("Delete", &paused, true, 1),
+        ("Retain", &paused, false, 4),
+    ] {
         let world = World::new(1, None);
         under(&world, async {
             make_cluster(&world, policy).await;
             lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["replicas"] = json!(4));
             until(&world, "it has grown", |world| world.unsettled().is_none()).await;
-            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["paused"] = json!(true));
+            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"][field] = value.clone());
             pass(&world, MINUTE).await;
             lock(&world).objects.edit(LATE, |claim| {
                 claim["metadata"]["annotations"].as_object_mut().unwrap().remove(GOES_WITH_ANNOTATION);
@@ -132,6 +139,10 @@ async fn a_volume_that_was_made_too_late_to_be_marked_goes_with_the_others_unles
             pass(&world, MINUTE).await;
         })
         .await;
-        assert_eq!(lock(&world).objects.of("persistentvolumeclaims").len(), left, "{policy}, given: {is_given}");
+        assert_eq!(
+            lock(&world).objects.of("persistentvolumeclaims").len(),
+            left,
+            "{policy}, {field}, given: {is_given}"
+        );
     }
 }
