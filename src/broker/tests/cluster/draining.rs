@@ -33,6 +33,13 @@ impl Cluster {
         self.all_healthy().await;
     }
 
+    /// Asks for a node to be taken out, as the operator does: until it is not listed.
+    async fn remove(&self, ordinal: u32) {
+        while self.node(0).remove_node(ordinal).await.is_err() || self.seen(ordinal).await.is_some() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Bytes of a node's journal.
     fn journal_bytes(&self, ordinal: usize) -> u64 {
         let files = std::fs::read_dir(self.directory.path().join(ordinal.to_string()).join("journal")).unwrap();
@@ -211,9 +218,7 @@ async fn a_node_that_is_away_is_emptied_from_the_other_mirrors_and_can_go() {
         publisher.publish("a", "what it lacks").await;
         publisher.all_confirmed().await;
         cluster.node(0).drain(4, true).await.unwrap();
-        while cluster.node(0).remove_node(4).await.is_err() || cluster.seen(4).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.remove(4).await;
         cluster.all_healthy().await;
         assert_eq!(cluster.client(1).await.take_all(&QUEUES, 41).await.len(), 41);
     })
@@ -258,9 +263,7 @@ async fn shrinks_past_a_dead_node(was_filled: bool) {
     }
     cluster.stop(1).await;
     for ordinal in [2, 1] {
-        while cluster.node(0).remove_node(ordinal).await.is_err() || cluster.seen(ordinal).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.remove(ordinal).await;
     }
     cluster.stop(2).await;
     cluster.client(0).await.declare("q").await;
@@ -340,9 +343,7 @@ async fn no_shard_goes_back_to_a_node_that_left_since_the_last_snapshot_when_all
         let (_, left) = cluster.node(2).membership().unwrap();
         cluster.node(0).drain(2, true).await.unwrap();
         cluster.emptied(2).await;
-        while cluster.node(0).remove_node(2).await.is_err() || cluster.seen(2).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.remove(2).await;
         for ordinal in [2, 1, 0] {
             cluster.stop(ordinal).await;
         }
