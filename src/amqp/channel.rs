@@ -238,14 +238,8 @@ impl Channels {
     pub(crate) fn put(&mut self, number: u16, place: Place) -> Option<Box<Channel>> {
         let slot = self.slots.make(number)?;
         self.count += usize::from(matches!(place, Place::Open(_)));
-        let before = match std::mem::replace(&mut slot.place, place) {
-            Place::Open(channel) => {
-                self.count -= 1;
-                slot.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
-                Some(channel)
-            }
-            Place::Free | Place::Closing => None,
-        };
+        let before = slot.put(place);
+        self.count -= usize::from(before.is_some());
         self.slots.tidy(number);
         before
     }
@@ -320,9 +314,12 @@ impl Channels {
         self.slots.get(number).map_or(0, |slot| slot.published_before)
     }
 
-    /// The numbers of those that are open.
-    pub(crate) fn open_numbers(&self) -> Vec<u16> {
-        self.slots.numbers().filter(|number| matches!(self.place(*number), Place::Open(_))).collect()
+    /// Takes all open channels of a connection that ends, by number. Their numbers are closing from now on.
+    #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
+    pub(crate) fn take_open(&mut self) -> Vec<Box<Channel>> {
+        self.count = 0;
+        let open = self.slots.all().filter(|slot| matches!(slot.place, Place::Open(_)));
+        open.filter_map(|slot| slot.put(Place::Closing)).collect()
     }
 
     /// All open channels.

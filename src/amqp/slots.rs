@@ -3,7 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{channel::Place, codec::Frame};
+use crate::{
+    channel::{Channel, Place},
+    codec::Frame,
+    confirms::Confirms,
+};
 
 /// Numbers below this are found by their index, and keep their slots.
 const LOW: usize = 32;
@@ -19,6 +23,15 @@ pub(crate) struct Slot {
     pub(crate) busy: bool,
     /// What the client sent behind it.
     pub(crate) behind: VecDeque<Frame>,
+}
+
+impl Slot {
+    /// Puts another thing here, and gives the channel that was there.
+    pub(crate) fn put(&mut self, place: Place) -> Option<Box<Channel>> {
+        let Place::Open(channel) = std::mem::replace(&mut self.place, place) else { return None };
+        self.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
+        Some(channel)
+    }
 }
 
 /// The slots of a connection, by number.
@@ -88,11 +101,6 @@ impl Slots {
             }
         }
         self.high.remove(&number);
-    }
-
-    /// The numbers that have a slot.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u16> {
-        (0..).take(self.low.len()).chain(self.high.keys().copied())
     }
 
     /// All that there are, by number.

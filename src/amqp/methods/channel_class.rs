@@ -86,8 +86,7 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'_, S, T>,
 ) -> Result<(), Stop> {
-    let numbers = link.channels.open_numbers();
-    let channels = numbers.into_iter().filter_map(|number| link.channels.put(number, Place::Closing)).collect();
+    let channels = link.channels.take_open();
     let decided = let_go(link, channels);
     link.settle_later(Settlement::Requeue, |ids| ids.sort_unstable());
     link.ask(0, decided, |_, ()| Ok(())).await
