@@ -374,8 +374,8 @@ impl LogIndex {
 
     /// That nothing was left out of what was given, because it is lost, or because the log is used no more.
     pub(crate) fn whole(&self) -> io::Result<()> {
-        self.in_use()?;
-        if self.kept.is_broken() { Err(io::Error::other("a page of what is kept is lost")) } else { Ok(()) }
+        // The loss first: readers take `NotFound` for an entry that is gone, and go on with those behind it.
+        if self.kept.is_broken() { Err(io::Error::other("a page of what is kept is lost")) } else { self.in_use() }
     }
 
     /// Entries that are kept in segments before this one have indexes within these; none where there are none.

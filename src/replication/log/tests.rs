@@ -222,3 +222,31 @@ async fn who_reads_by_a_state_that_has_just_come_gets_no_entry_that_was_never_co
     store.close();
     assert_eq!(lock(&machine).read, Some(Bytes::from_static(b"confirmed")));
 }
+
+/// Has lost a page.
+#[derive(Debug)]
+struct Broken;
+
+impl ferrymq_pages::PageStore for Broken {
+    fn put(&self, _: &[u8]) -> Option<ferrymq_pages::Slot> {
+        None
+    }
+
+    fn get(&self, _: ferrymq_pages::Slot) -> Option<Bytes> {
+        None
+    }
+
+    fn free(&self, _: ferrymq_pages::Slot) {}
+
+    fn is_broken(&self) -> bool {
+        true
+    }
+}
+
+/// Until the mark of what is forgotten is on the disk, the entries behind it can still be read.
+#[test]
+fn an_entry_on_a_lost_page_is_not_taken_for_gone_while_the_replica_is_let_go_of() {
+    let mut index = LogIndex::new(Arc::new(Broken));
+    index.end();
+    assert_eq!(index.find(1).unwrap_err().kind(), std::io::ErrorKind::Other);
+}
