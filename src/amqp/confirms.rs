@@ -1,17 +1,16 @@
 //! Which publishes of a channel are confirmed, and how to tell its client in the fewest words.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 
 use ferrymq_core::Confirmation;
 
-/// Publishes that room is kept for. What a connection may have under way, it can have on each of its channels in turn.
+/// News that room is kept for. What a connection may have under way, it can have on each of its channels in turn.
 const ROOM: usize = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Waiting,
     Decided(Confirmation),
-    Told,
 }
 
 /// What to tell the client: `basic.ack` or `basic.nack`.
@@ -22,30 +21,32 @@ pub(crate) struct Word {
     pub(crate) multiple: bool,
 }
 
-/// The publishes of a channel that are not told about yet, from the oldest one on.
+/// The publishes of a channel that are not told about yet.
 #[derive(Debug)]
 pub(crate) struct Confirms {
-    /// The number of the oldest of `states`.
-    first: u64,
-    states: VecDeque<State>,
+    /// How many were numbered.
+    count: u64,
+    /// By number. One may wait for as long as its shard has no leader, while any number of others overtake it.
+    states: BTreeMap<u64, State>,
     /// Decided since the client was last told.
     news: Vec<u64>,
 }
 
 impl Confirms {
     pub(crate) fn new() -> Self {
-        Self { first: 1, states: VecDeque::new(), news: Vec::new() }
+        Self { count: 0, states: BTreeMap::new(), news: Vec::new() }
     }
 
     /// Numbers a publish.
     pub(crate) fn next(&mut self) -> u64 {
-        self.states.push_back(State::Waiting);
-        self.first + self.states.len() as u64 - 1
+        self.count += 1;
+        self.states.insert(self.count, State::Waiting);
+        self.count
     }
 
     /// How many were numbered.
     pub(crate) fn count(&self) -> u64 {
-        self.first + self.states.len() as u64 - 1
+        self.count
     }
 
     /// Whether some were not told about yet.
@@ -53,14 +54,9 @@ impl Confirms {
         !self.states.is_empty()
     }
 
-    fn state(&mut self, number: u64) -> Option<&mut State> {
-        let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
-        self.states.get_mut(index)
-    }
-
     /// A publish is decided. What is decided already, or was never numbered, is passed over.
     pub(crate) fn decide(&mut self, number: u64, confirmation: Confirmation) {
-        if let Some(state @ State::Waiting) = self.state(number) {
+        if let Some(state @ State::Waiting) = self.states.get_mut(&number) {
             *state = State::Decided(confirmation);
             self.news.push(number);
         }
@@ -68,46 +64,33 @@ impl Confirms {
 
     /// Tells all that is new: what is decided up to the oldest that waits in one word each run, the others singly.
     pub(crate) fn tell(&mut self, mut say: impl FnMut(Word)) {
-        if self.news.is_empty() {
-            return;
-        }
         let mut run: Option<Word> = None;
-        while let Some(&state) = self.states.front() {
-            match (state, &mut run) {
-                (State::Waiting, _) => break,
-                // Some libraries keep what overtook others until it is its turn, and let a later word that spans it count
-                // for it: Go's would take a rejected message for stored.
-                (State::Told, run) => run.take().into_iter().for_each(&mut say),
-                (State::Decided(confirmation), Some(word)) if word.confirmation == confirmation => {
-                    word.delivery_tag = self.first;
+        while let Some(oldest) = self.states.first_entry() {
+            let State::Decided(confirmation) = *oldest.get() else { break };
+            let (number, _) = oldest.remove_entry();
+            match &mut run {
+                // No run spans one that was told. Some libraries keep what overtook others until it is its turn, and let a later
+                // word that spans it count for it: Go's would take a rejected message for stored.
+                Some(word) if word.confirmation == confirmation && word.delivery_tag + 1 == number => {
+                    word.delivery_tag = number;
                     word.multiple = true;
                 }
-                (State::Decided(confirmation), run) => {
-                    let word = Word { confirmation, delivery_tag: self.first, multiple: false };
-                    if let Some(ended) = run.replace(word) {
+                run => {
+                    if let Some(ended) = run.replace(Word { confirmation, delivery_tag: number, multiple: false }) {
                         say(ended);
                     }
                 }
             }
-            self.states.pop_front();
-            self.first += 1;
         }
         if let Some(word) = run {
             say(word);
         }
-        let mut news = std::mem::take(&mut self.news);
-        for number in news.drain(..) {
-            if let Some(state @ State::Decided(_)) = self.state(number)
-                && let State::Decided(confirmation) = std::mem::replace(state, State::Told)
-            {
+        for number in self.news.drain(..) {
+            if let Some(State::Decided(confirmation)) = self.states.remove(&number) {
                 say(Word { confirmation, delivery_tag: number, multiple: false });
             }
         }
-        news.shrink_to(ROOM);
-        self.news = news;
-        if self.states.capacity() > 8 * self.states.len().max(ROOM) {
-            self.states.shrink_to(ROOM);
-        }
+        self.news.shrink_to(ROOM);
     }
 }
 
@@ -172,9 +155,24 @@ mod tests {
             confirms.decide(number, Stored);
         }
         assert_eq!(told(&mut confirms), [(Stored, 50_000, true)]);
-        assert!(confirms.states.capacity() < 2000 && confirms.news.capacity() < 200);
+        assert!(confirms.news.capacity() < 200);
         confirms.decide(50_001, Stored);
         assert_eq!(told(&mut confirms), [(Stored, 50_001, false)]);
+    }
+
+    #[test]
+    fn nothing_is_kept_of_what_was_told_behind_one_that_waits() {
+        let mut confirms = confirms(1);
+        for _ in 0..1000 {
+            let number = confirms.next();
+            confirms.decide(number, Stored);
+            assert_eq!(told(&mut confirms), [(Stored, number, false)]);
+        }
+        assert_eq!(confirms.states.len(), 1);
+        confirms.decide(1, Stored);
+        assert_eq!(told(&mut confirms), [(Stored, 1, false)]);
+        assert!(!confirms.is_waiting());
+        assert_eq!(confirms.next(), 1002);
     }
 
     #[test]
