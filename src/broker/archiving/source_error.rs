@@ -62,6 +62,17 @@ pub enum SourceError {
         /// The folder of the archive.
         folder: String,
     },
+    /// A shard has no base yet, and may have got more than the one had whose place it took.
+    #[error(
+        "the archive has no base of shard {group} that serves for this, only shard {lost}, which had its queues until it was \
+         given up; restore to another time, or take what that one had, and do without what came since (allowPartial)"
+    )]
+    GivenUp {
+        /// The shard.
+        group: u32,
+        /// The one that was given up.
+        lost: u32,
+    },
     /// Some of the log is not in the archive, and was confirmed around that time.
     #[error(
         "the archive of shard {group} has a gap at that time; restore to an earlier or a later time, or from a backup"

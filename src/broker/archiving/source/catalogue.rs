@@ -1,5 +1,7 @@
 //! The catalogue that an archive has, replayed in memory.
 
+use std::collections::BTreeMap;
+
 use bytes::{Bytes, BytesMut};
 use ferrymq_archive::{Archive, Base, Entry, LogPart, StateDigest};
 use ferrymq_replication::{Applied, Machine as _, StateReader};
@@ -15,13 +17,14 @@ use crate::{
 /// The most bytes of a catalogue's state.
 const MOST_STATE_BYTES: u64 = 1 << 30;
 
-/// The catalogue as it was. What is left out of it is added to `missing`.
+/// The catalogue as it was; and which shards took the places of which that were given up, from its base on, as it forgets that
+/// once they have begun. What is left out of it is added to `missing`.
 pub(super) async fn replay_catalogue(
     archive: &Archive,
     source: &ShardSource,
     allow_partial: bool,
     missing: &mut Vec<String>,
-) -> Result<CatalogueMachine, SourceError> {
+) -> Result<(CatalogueMachine, BTreeMap<u32, u32>), SourceError> {
     let (mut machine, _) = CatalogueMachine::new();
     let mut from = source.clone();
     let replay = loop {
@@ -44,10 +47,11 @@ pub(super) async fn replay_catalogue(
         }
         from.base = base_before(archive, &from).await?;
     };
+    let mut heirs = machine.catalogue.heirs.clone();
     let mut parts = std::pin::pin!(replay.parts(replay.first()));
     while let Some(part) = parts.next().await {
         match part {
-            Ok(part) => apply(&mut machine, part)?,
+            Ok(part) => apply(&mut machine, part, &mut heirs)?,
             // It may be read the next time.
             Err(ReplayError::Archive(error)) if !error.is_lost() => return Err(error.into()),
             Err(error) if allow_partial => {
@@ -64,13 +68,14 @@ pub(super) async fn replay_catalogue(
         }
         missing.push(different);
     }
-    Ok(machine)
+    Ok((machine, heirs))
 }
 
-fn apply(machine: &mut CatalogueMachine, part: LogPart) -> Result<(), SourceError> {
+fn apply(machine: &mut CatalogueMachine, part: LogPart, heirs: &mut BTreeMap<u32, u32>) -> Result<(), SourceError> {
     for (index, Entry { term, time, command }) in (part.first..).zip(part.entries) {
         if let Some(command) = command {
             machine.apply(Applied { index, term, time }, command, &mut Vec::new());
+            heirs.extend(&machine.catalogue.heirs);
         }
     }
     if machine.is_outgrown() { Err(SourceError::Catalogue(OUTGROWN.to_owned())) } else { Ok(()) }
