@@ -436,6 +436,27 @@ async fn what_comes_during_a_copy_is_not_taken_for_something_that_rabbitmq_took_
 }
 
 #[tokio::test]
+async fn a_message_that_cannot_be_read_is_told_and_holds_up_no_other_queue() {
+    let (rabbit, home) = (Rabbit::with("binary"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    for queue in ["sent", "shipped"] {
+        goods::declare(&channel, queue, "classic").await;
+        goods::put(&channel, queue, 0..5).await;
+    }
+    let import = interrupted(&rabbit, &home, wire::publish_binary("sent")).await;
+    for (more, left) in [(&["--window", "10"][..], 6), (&["--window", "1"][..], 1)] {
+        let output = import.end(more);
+        let (end, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert!(end.contains("queue 'sent' in RabbitMQ has a message that import cannot read"), "{end}{said}");
+        assert_eq!(output.status.code(), Some(1));
+        assert_eq!(goods::count(&home.uri(), "shipped").await, 5);
+        goods::wait_for(&rabbit.uri(), "sent", left).await;
+    }
+    goods::take(&home.uri(), "sent", 0..5).await;
+}
+
+#[tokio::test]
 async fn a_move_does_not_end_well_where_a_queue_is_declared_and_filled_meanwhile() {
     let (rabbit, home) = (Rabbit::with("declared"), Home::with(&small_shop()));
     let _dev = home.start();

@@ -117,6 +117,16 @@ pub(crate) fn publish(queue: &str) -> Vec<Frame> {
     vec![(METHOD, publish), (HEADER, header)]
 }
 
+/// The same, with a `correlation-id` that is not UTF-8.
+pub(crate) fn publish_binary(queue: &str) -> Vec<Frame> {
+    let mut frames = publish(queue);
+    let (_, header) = frames.last_mut().unwrap();
+    header.truncate(12);
+    // Which properties there are, and that one.
+    header.extend([0b100, 0, 2, 0xff, 0xfe]);
+    frames
+}
+
 fn host(uri: &str) -> &str {
     let (_, after) = uri.split_once('@').unwrap();
     after.split('/').next().unwrap()

@@ -75,6 +75,16 @@ pub enum ImportError {
         /// What to look at.
         advice: String,
     },
+    /// The client library cannot parse a message, and ends the connection whenever that comes.
+    #[error(
+        "queue '{queue}' in RabbitMQ has a message that import cannot read, as where its routing key, correlation-id, \
+         message-id or the name of a header is not UTF-8; it stays there, with all that was not carried over yet. The same \
+         command with --window 1 gets as far as that message: take it out with another client then, and run the command again"
+    )]
+    Unreadable {
+        /// The queue.
+        queue: String,
+    },
     /// It is not known how far this was.
     #[error("{path} {reason}")]
     State {

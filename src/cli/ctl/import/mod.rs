@@ -59,7 +59,7 @@ use self::{
     link::{Count, Link},
     links::Links,
     management::Management,
-    plan::Plan,
+    plan::{Left, Plan},
     progress::Progress,
     report::Row,
     side::Endpoint,
@@ -94,7 +94,7 @@ impl Errand {
 }
 
 /// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, a move
-/// leaves something for another run, or RabbitMQ may have more than it counts.
+/// leaves something for another run, a message cannot be read, or RabbitMQ may have more than it counts.
 ///
 /// # Errors
 ///
@@ -133,7 +133,9 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         return Ok(report::plan(&plan).into());
     }
     let mut totals = Totals::new(management, errand.from.virtual_host());
-    let rows = messages(&errand, &mut links, &mut totals, &plan).await?;
+    let (rows, unread) = messages(&errand, &mut links, &mut totals, &plan).await?;
+    let is_all_read = unread.is_empty();
+    plan.left.extend(unread);
     if arguments.queues.is_empty() {
         for name in totals.unplanned(links.both()?.0, &plan).await? {
             plan.miss(&name, "it has messages, and was not listed when this began");
@@ -141,18 +143,32 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
     }
     links.forget().await;
     let text = format!("{}\n{}", report::left(&plan.left), report::queues(&rows));
-    Ok(Answer { text, exit_code: u8::from(!report::is_well(&plan, &rows, arguments.copy)) })
+    let is_well = is_all_read && report::is_well(&plan, &rows, arguments.copy);
+    Ok(Answer { text, exit_code: u8::from(!is_well) })
 }
 
+/// Gives the queues that were read to their ends, and what is to be said of the others.
 async fn messages(
     errand: &Errand,
     links: &mut Links,
     totals: &mut Totals,
     plan: &Plan,
-) -> Result<Vec<Row>, ImportError> {
-    let mut done = Vec::new();
+) -> Result<(Vec<Row>, Vec<Left>), ImportError> {
+    let (mut done, mut unread) = (Vec::new(), Vec::new());
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
-        let reached = mover::run(errand, links, totals, queue).await?;
+        let reached = match mover::run(errand, links, totals, queue).await {
+            Err(error @ ImportError::Unreadable { .. }) => {
+                // At once as well: no report is printed where another queue fails.
+                let why = error.to_string();
+                errand.progress.say(&why);
+                unread.push(Left { kind: "messages", name: queue.name.clone(), why });
+                // The connection has ended, and RabbitMQ takes back what was read of that slice.
+                links.forget().await;
+                links.open(errand).await?;
+                continue;
+            }
+            reached => reached?,
+        };
         let (_, to) = links.both()?;
         let now = all_there(to, &reached.queue, reached.there_before + reached.moved).await?;
         let verified = if errand.verify { Some(verify(errand, to, &reached, now).await?) } else { None };
@@ -166,7 +182,7 @@ async fn messages(
         rows.push(Row { reached, left, total: None, now, verified });
     }
     totals.compare(from, &mut rows).await?;
-    Ok(rows)
+    Ok((rows, unread))
 }
 
 /// What RabbitMQ still has of a queue, once it has taken back what a copy held, or has let go of the consumers of a move.

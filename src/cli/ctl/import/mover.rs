@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 ///
-/// Where a side refuses, is silent, or is lost again and again.
+/// Where a side refuses, is silent, or is lost again and again; or a message cannot be read.
 pub(super) async fn run(
     errand: &Errand,
     links: &mut Links,

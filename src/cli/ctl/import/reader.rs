@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use lapin::{
-    Channel,
+    Channel, ErrorKind,
     message::Delivery,
     options::{BasicConsumeOptions, BasicQosOptions},
     types::FieldTable,
 };
 
-use super::{ImportError, link::Link};
+use super::{ImportError, link::Link, side::Side};
 
 /// Without a message for so long, it is looked whether there are any.
 const IDLE: Duration = Duration::from_millis(200);
@@ -44,13 +44,19 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     ///
-    /// Where the connection is lost, reading is refused, or there are messages and none comes; those of `note`.
+    /// Where the connection is lost, reading is refused, a message cannot be read, or there are messages and none comes;
+    /// those of `note`.
     pub(super) async fn slice(
         &mut self,
         most: u16,
         mut note: impl FnMut(&Delivery) -> Result<(), ImportError>,
     ) -> Result<Vec<Delivery>, ImportError> {
-        let fault = |error: &lapin::Error| self.link.fault(&format!("reading queue '{}'", self.queue), error);
+        let fault = |error: &lapin::Error| match error.kind() {
+            ErrorKind::ParsingError(_) if self.link.side == Side::RabbitMq => {
+                ImportError::Unreadable { queue: self.queue.to_owned() }
+            }
+            _ => self.link.fault(&format!("reading queue '{}'", self.queue), error),
+        };
         if most == 0 {
             return Ok(Vec::new());
         }
