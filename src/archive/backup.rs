@@ -33,10 +33,22 @@ pub struct ShardCut {
     pub group: u32,
     /// The base that a restore begins with.
     pub base: String,
-    /// The last entry that is in the backup.
+    /// The last entry that is in the backup as a whole.
     pub upto: u64,
     /// Of the state after that entry: see [`StateDigest`](crate::StateDigest).
     pub digest: String,
+    /// Of the entries behind that, up to this one, the backup has what was published, and nothing that was settled. None where
+    /// there are none, and in backups of earlier versions, which do not look at it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub published_upto: Option<u64>,
+}
+
+impl ShardCut {
+    /// The last entry that a restore reads.
+    #[must_use]
+    pub fn last(&self) -> u64 {
+        self.published_upto.map_or(self.upto, |last| last.max(self.upto))
+    }
 }
 
 /// Whose archive it is.

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ferrymq_core::Message;
 use ferrymq_wire::{Malformed, Reader, Write};
 
-use crate::{Holding, Numbers, QueueId, message};
+use crate::{Holding, Numbers, QueueId, message, opened::Commands};
 
 const ENQUEUE: u8 = 1;
 const ACCEPT: u8 = 2;
@@ -288,6 +288,37 @@ pub(crate) fn encode_enqueue(queue: QueueId, message: &[u8], out: &mut BytesMut)
     out.write_u8(ENQUEUE);
     out.write_u64(queue.get());
     out.write_bytes(message);
+}
+
+/// An entry with only those commands that add to a shard: nothing is settled, purged, trimmed or deleted by it. Its requests keep
+/// their numbers, so the same ones take effect, and its messages get the numbers that they got.
+#[must_use]
+pub fn only_published(entry: Bytes) -> Bytes {
+    let mut out = BytesMut::with_capacity(entry.len());
+    let mut from = Reader::new(entry.clone());
+    while let Ok(request) = decode_request(&mut from) {
+        let mut kept = CommandWriter::default();
+        for command in Commands(Reader::new(request.commands.clone())) {
+            match command {
+                Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
+                Command::Create { queue } => kept.create(queue),
+                Command::Skip { queue, upto } => kept.skip(queue, upto),
+                // Whoever applies it stops there.
+                Command::Unknown => return entry,
+                Command::Accept { .. }
+                | Command::Requeue { .. }
+                | Command::Discard { .. }
+                | Command::Delete { .. }
+                | Command::Passing { .. }
+                | Command::Renew { .. }
+                | Command::AllMade { .. }
+                | Command::Purge { .. }
+                | Command::Trim { .. } => {}
+            }
+        }
+        encode_request(&Request { commands: kept.take(), ..request }, &mut out);
+    }
+    out.freeze()
 }
 
 /// Puts commands one after the other into a request's bytes.

@@ -50,7 +50,9 @@ mod shard;
 mod stored;
 mod window;
 
-pub use command::{Command, CommandWriter, DeleteIf, Outcome, Request, decode_outcomes, encode_request};
+pub use command::{
+    Command, CommandWriter, DeleteIf, Outcome, Request, decode_outcomes, encode_request, only_published,
+};
 pub use handout::{Consumer, HandedOut, Handout, Wanted};
 pub use holdings::{ConsumerKey, Holding};
 pub use message::{decode as decode_message, encode as encode_message};

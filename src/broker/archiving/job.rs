@@ -10,12 +10,26 @@ use ferrymq_replication::{Group, Machine, task};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use super::Archiver;
+use super::{Archiver, ArchivingError, cut::cut_now};
+use crate::catalogue::CATALOGUE_GROUP;
 
 /// Jobs that are remembered.
 const MOST_JOBS: usize = 4096;
 
-/// How far a shard is in a backup.
+/// What a backup wants of a shard. No shard is asked for one before all have done the one before:
+/// docs/decisions/0055-what-is-passed-on-during-a-backup.md.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum BackupStep {
+    /// A base, with a cut that can be restored by itself. An earlier version knows no other step: it names none, which is this
+    /// one, and answers each of them as this one.
+    Base,
+    /// A cut as of now. It need not be archived yet.
+    Cut,
+    /// How far the log goes now, once it is archived from behind this base up to there.
+    End { base: String },
+}
+
+/// How far a shard is in a step of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ShardBackup {
     /// It is being made, or waits for others. The number changes as long as any of them gets on; 0 where none did yet.
@@ -24,16 +38,28 @@ pub(crate) enum ShardBackup {
     Done { base: String, upto: u64, digest: String, bytes: u64 },
     /// It was given up.
     Failed { reason: String },
+    /// The cut is behind this entry.
+    Cut { upto: u64, digest: String },
+    /// All is archived up to this entry.
+    Ended { last: u64 },
+    /// The log behind the base has a gap: to ask again does not help.
+    Broken,
 }
 
 impl ShardBackup {
-    /// The cut, once it is made, and bytes.
-    pub(crate) fn cut(&self, group: u32) -> Option<(ShardCut, u64)> {
-        match self {
+    /// The cut once the step is done, which may go on with that of the step before; and bytes of a base.
+    pub(crate) fn cut(&self, group: u32, before: Option<&ShardCut>) -> Option<(ShardCut, u64)> {
+        match self.clone() {
             Self::Done { base, upto, digest, bytes } => {
-                Some((ShardCut { group, base: base.clone(), upto: *upto, digest: digest.clone() }, *bytes))
+                Some((ShardCut { group, base, upto, digest, published_upto: None }, bytes))
             }
-            _ => None,
+            Self::Cut { upto, digest } => Some((ShardCut { upto, digest, ..before?.clone() }, 0)),
+            Self::Ended { last } => {
+                let before = before?;
+                let published_upto = (last > before.upto && group != CATALOGUE_GROUP).then_some(last);
+                Some((ShardCut { published_upto, ..before.clone() }, 0))
+            }
+            Self::Running { .. } | Self::Failed { .. } | Self::Broken => None,
         }
     }
 }
@@ -41,16 +67,18 @@ impl ShardBackup {
 /// One, as it is now.
 type Job = Arc<Mutex<ShardBackup>>;
 
-/// What this node makes, or made, for backups: by backup and shard.
+/// What this node makes, or made, for backups: by backup, shard and step.
 pub(crate) struct Jobs {
-    known: Mutex<BTreeMap<(String, u32), Job>>,
+    known: Mutex<BTreeMap<(String, u32, BackupStep), Job>>,
     /// One at a time: clients are served meanwhile.
     pub(super) turn: Arc<Semaphore>,
+    /// The same for cuts. They wait for no base: what is published meanwhile is restored as if none of it was settled.
+    cuts: Arc<Semaphore>,
 }
 
 impl Default for Jobs {
     fn default() -> Self {
-        Self { known: Mutex::default(), turn: Arc::new(Semaphore::new(1)) }
+        Self { known: Mutex::default(), turn: Arc::new(Semaphore::new(1)), cuts: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -65,9 +93,15 @@ impl Jobs {
         format!("{began_at:020} {backup}")
     }
 
-    /// How far a shard is in a backup, which is begun where it is not, or was given up before.
-    pub(crate) fn ask<M: Machine>(&self, backup: &str, group: &Arc<Group<M>>, archiver: &Arc<Archiver>) -> ShardBackup {
-        let key = (backup.to_owned(), group.id());
+    /// How far a shard is in a step of a backup, which is begun where it is not, or was given up before.
+    pub(crate) fn ask<M: Machine>(
+        &self,
+        backup: &str,
+        step: BackupStep,
+        group: &Arc<Group<M>>,
+        archiver: &Arc<Archiver>,
+    ) -> ShardBackup {
+        let key = (backup.to_owned(), group.id(), step.clone());
         let mut known = lock(&self.known);
         if let Some(job) = known.get(&key) {
             let now = lock(job).clone();
@@ -77,7 +111,7 @@ impl Jobs {
                     known.remove(&key);
                     now
                 }
-                ShardBackup::Done { .. } => now,
+                _ => now,
             };
         }
         if known.len() >= MOST_JOBS {
@@ -87,14 +121,30 @@ impl Jobs {
         let job = Arc::new(Mutex::new(begun.clone()));
         known.insert(key, job.clone());
         drop(known);
-        let (group, archiver, turn) = (group.clone(), archiver.clone(), self.turn.clone());
+        let (group, archiver) = (group.clone(), archiver.clone());
+        let (turn, cuts) = (self.turn.clone(), self.cuts.clone());
         task::spawn(async move {
-            let Ok(_turn) = turn.acquire().await else { return };
-            let made = archiver.base_for_backup(&group, |_| archiver.gets_on()).await;
-            *lock(&job) = match made {
-                Ok((base, upto, digest)) => ShardBackup::Done { upto, digest, bytes: base.bytes, base: base.id },
-                Err(error) => ShardBackup::Failed { reason: error.to_string() },
+            let made = match step {
+                BackupStep::Base => {
+                    let Ok(_turn) = turn.acquire().await else { return };
+                    let made = archiver.base_for_backup(&group, |_| archiver.gets_on()).await;
+                    made.map(|(base, upto, digest)| ShardBackup::Done {
+                        upto,
+                        digest,
+                        bytes: base.bytes,
+                        base: base.id,
+                    })
+                }
+                BackupStep::Cut => {
+                    let Ok(_turn) = cuts.acquire().await else { return };
+                    cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
+                }
+                BackupStep::End { base } => match archiver.end_for_backup(&group, &base).await {
+                    Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),
+                    ended => ended.map(|last| ShardBackup::Ended { last }),
+                },
             };
+            *lock(&job) = made.unwrap_or_else(|error| ShardBackup::Failed { reason: error.to_string() });
         });
         begun
     }

@@ -3,7 +3,7 @@
 //! ```text
 //!   a group that this node leads --committed entries--> archiver.rs --parts of the log--> Archive
 //!                                --a state-----------> base.rs -----bases---------------> Archive
-//!   a backup: every leader makes a base (job.rs); one node gathers the cuts
+//!   a backup: every leader makes a base, then a cut, then an end (job.rs); one node gathers them
 //!
 //!   Archive --base, parts of the log--> replay.rs --> the catalogue of a new cluster, its shards
 //! ```
@@ -25,6 +25,7 @@
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
+//! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
 //!
@@ -59,7 +60,7 @@ pub(crate) use archiver::Archiver;
 pub(crate) use astray::Astray;
 pub(crate) use base::digest;
 pub use figures::{ArchiveFigures, BackupState, BackupView, LAG_BOUNDS};
-pub(crate) use job::{Jobs, ShardBackup};
+pub(crate) use job::{BackupStep, Jobs, ShardBackup};
 pub(crate) use prune::prune;
 pub(crate) use reading::{read_patiently, read_to_restore};
 pub(crate) use replay::{Replay, ReplayError};

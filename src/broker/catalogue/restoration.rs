@@ -40,7 +40,7 @@ pub(crate) struct ShardSource {
     /// The base to begin with; from the beginning of the log where there is none.
     pub(crate) base: Option<String>,
     pub(crate) upto: Upto,
-    /// Of the state then, where that is known.
+    /// Of the state then, where that is known; or, as `INDEX@DIGEST`, of that after an earlier entry: see [`ShardSource::split`].
     pub(crate) digest: Option<String>,
 }
 

@@ -8,7 +8,7 @@ use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    archiving::ShardBackup,
+    archiving::{BackupStep, ShardBackup},
     node::{Deletion, Only},
 };
 
@@ -50,8 +50,8 @@ pub(crate) enum Call {
     ReadLog { shard: u32, queue: u64, from: u64, wait: u32 },
     /// Am I no member any more of a shard that you lead?
     Leave { shard: u32 },
-    /// How far is a shard that you lead in this backup? It is begun where it is not.
-    BackUpShard { shard: u32, backup: String },
+    /// How far is a shard that you lead in this step of this backup? It is begun where it is not.
+    BackUpShard { shard: u32, backup: String, step: BackupStep },
     /// Delete a queue of a shard that you lead, if it may go.
     DeleteQueue { shard: u32, queue: u64, only: Only },
     /// Is this session of this run of yours open?

@@ -8,12 +8,16 @@ use std::{
 
 use ferrymq_archive::{Archive, ArchiveError, Backup, Put, ShardCut};
 use ferrymq_replication::task;
-use futures::{StreamExt as _, future::join_all, stream};
+use futures::{
+    StreamExt as _,
+    future::{join_all, try_join_all},
+    stream,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, held::Held};
 use crate::{
-    archiving::{Archiver, BackupState, BackupView, Jobs, ShardBackup, prune, read_patiently},
+    archiving::{Archiver, BackupState, BackupStep, BackupView, Jobs, ShardBackup, prune, read_patiently},
     catalogue::CATALOGUE_GROUP,
     link::{Call, Reply, decode, encode},
 };
@@ -55,13 +59,13 @@ impl From<String> for NotMade {
 }
 
 impl Inner {
-    /// How far a shard that this node leads is in a backup; none where it does not lead it, or archives nothing.
-    pub(super) fn back_up_here(&self, shard: u32, backup: &str) -> Option<ShardBackup> {
+    /// How far a shard that this node leads is in a step of a backup; none where it does not lead it, or archives nothing.
+    pub(super) fn back_up_here(&self, shard: u32, backup: &str, step: BackupStep) -> Option<ShardBackup> {
         let archiver = self.archiver.as_ref()?;
         let held = self.held_group(shard).filter(Held::is_led)?;
         Some(match held {
-            Held::Catalogue(group) => self.jobs.ask(backup, &group, archiver),
-            Held::Shard(group) => self.jobs.ask(backup, &group, archiver),
+            Held::Catalogue(group) => self.jobs.ask(backup, step, &group, archiver),
+            Held::Shard(group) => self.jobs.ask(backup, step, &group, archiver),
         })
     }
 
@@ -183,7 +187,7 @@ impl Inner {
         shards.map_err(|refusal| refusal.to_string())
     }
 
-    /// Gathers the cuts of all shards, the catalogue's last.
+    /// Gathers the bases of all shards, the catalogue's last, and then where they end.
     async fn gather(&self, archiver: &Archiver, view: &BackupView) -> Result<Backup, NotMade> {
         // What it is made of stays meanwhile, whatever other backups go.
         let _being_made = archiver.needs.read().await;
@@ -194,8 +198,8 @@ impl Inner {
         let job = &Jobs::name_of(&view.name, view.began_at);
         let got_on = &Mutex::new(Instant::now());
         for wave in [shards, vec![CATALOGUE_GROUP]] {
-            let mut made =
-                stream::iter(wave).map(|shard| self.back_up_shard(shard, job, got_on)).buffer_unordered(usize::MAX);
+            let made = stream::iter(wave).map(|shard| self.back_up_shard(shard, job, BackupStep::Base, None, got_on));
+            let mut made = made.buffer_unordered(usize::MAX);
             while let Some(made) = made.next().await {
                 let (cut, more) = made?;
                 cuts.push(cut);
@@ -209,10 +213,15 @@ impl Inner {
                 view.message = format!("{} of {} shards are in the archive", view.shards_done, view.shards);
             }
         }
+        let mut cuts = self.end_together(cuts, job, got_on).await?;
         // The catalogue's cut may have its queues in another one, of which there is nothing here.
         let shards = self.shards_to_back_up().await?;
         if let Some(cut) = cuts.iter().find(|cut| cut.group != CATALOGUE_GROUP && !shards.contains(&cut.group)) {
             return Err(NotMade::replaced(cut.group));
+        }
+        // A message may have been passed on to one of its queues.
+        if let Some(shard) = shards.iter().find(|shard| cuts.iter().all(|cut| cut.group != **shard)) {
+            return Err(format!("shard {shard} was made meanwhile").into());
         }
         cuts.sort_by_key(|cut| cut.group);
         let backup = Backup {
@@ -250,19 +259,44 @@ impl Inner {
         Err(why.into())
     }
 
-    /// Asks whoever leads a shard for its part, until it is there, or another shard has taken its place; or until none of the
+    /// Has all shards cut anew, now that their bases are there, and then the catalogue; and only then asks where their logs end.
+    /// So whatever was confirmed before something was settled or deleted in any cut is before the end of its own shard.
+    async fn end_together(
+        &self,
+        cuts: Vec<ShardCut>,
+        backup: &str,
+        got_on: &Mutex<Instant>,
+    ) -> Result<Vec<ShardCut>, NotMade> {
+        let (catalogue, shards): (Vec<ShardCut>, Vec<ShardCut>) =
+            cuts.into_iter().partition(|cut| cut.group == CATALOGUE_GROUP);
+        let mut cuts = Vec::new();
+        for wave in [shards, catalogue] {
+            let cut = |cut: ShardCut| self.back_up_shard(cut.group, backup, BackupStep::Cut, Some(cut), got_on);
+            cuts.extend(try_join_all(wave.into_iter().map(cut)).await?);
+        }
+        let end = |(cut, _): (ShardCut, u64)| {
+            let step = BackupStep::End { base: cut.base.clone() };
+            self.back_up_shard(cut.group, backup, step, Some(cut), got_on)
+        };
+        let ended = try_join_all(cuts.into_iter().map(end)).await?;
+        Ok(ended.into_iter().map(|(cut, _)| cut).collect())
+    }
+
+    /// Asks whoever leads a shard for a step, until that is done, or another shard has taken its place; or until none of the
     /// backup got on for long, as one shard waits for another.
     async fn back_up_shard(
         &self,
         shard: u32,
         backup: &str,
+        step: BackupStep,
+        before: Option<ShardCut>,
         got_on: &Mutex<Instant>,
     ) -> Result<(ShardCut, u64), NotMade> {
         let got_on = || got_on.lock().unwrap_or_else(PoisonError::into_inner);
         let (mut seen, mut why) = (0, None);
         loop {
-            let now = self.ask_for_shard(shard, backup).await;
-            if let Some(cut) = now.as_ref().and_then(|now| now.cut(shard)) {
+            let now = self.ask_for_shard(shard, backup, step.clone()).await;
+            if let Some(cut) = now.as_ref().and_then(|now| now.cut(shard, before.as_ref())) {
                 *got_on() = Instant::now();
                 return Ok(cut);
             }
@@ -272,6 +306,9 @@ impl Inner {
                 Some(ShardBackup::Running { progress }) if progress > 0 && progress != seen => {
                     seen = progress;
                     *got_on() = Instant::now();
+                }
+                Some(ShardBackup::Broken) => {
+                    return Err(format!("the archive lacks the base of shard {shard}, or log behind it").into());
                 }
                 Some(_) => {}
                 None => why = Some("it has no leader".to_owned()),
@@ -287,15 +324,15 @@ impl Inner {
         }
     }
 
-    async fn ask_for_shard(&self, shard: u32, backup: &str) -> Option<ShardBackup> {
+    async fn ask_for_shard(&self, shard: u32, backup: &str, step: BackupStep) -> Option<ShardBackup> {
         let leader = match shard {
             CATALOGUE_GROUP => self.catalogue.get()?.group.leadership().borrow().leader,
             shard => self.leaders.of(shard),
         }?;
         if leader == self.id() {
-            return self.back_up_here(shard, backup);
+            return self.back_up_here(shard, backup, step);
         }
-        let call = encode(&Call::BackUpShard { shard, backup: backup.to_owned() });
+        let call = encode(&Call::BackUpShard { shard, backup: backup.to_owned(), step });
         let peer = self.links.peer(leader)?;
         match decode(&peer.call(call, ANSWER_WITHIN).await.ok()?) {
             Ok(Reply::ShardBackup(backup)) => Some(backup),
@@ -378,7 +415,8 @@ mod tests {
         let place = Place::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
-        let shards = vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new() }];
+        let shards =
+            vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new(), published_upto: None }];
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
         let in_the_way = directory.path().join("orders");
         std::fs::write(&in_the_way, "").unwrap();
@@ -396,7 +434,8 @@ mod tests {
         let place = Place::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let [name, cluster_id, version] = ["nightly", "c", "test"].map(str::to_owned);
-        let shards = vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new() }];
+        let shards =
+            vec![ShardCut { group: 7, base: Base::id(5, 1), upto: 5, digest: String::new(), published_upto: None }];
         let backup = Backup { name, made_for: None, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
         archive.note_going(7, &Base::id(5, 1)).await.unwrap();
         assert!(!all_stay(&archive, &backup).await.unwrap());

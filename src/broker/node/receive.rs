@@ -224,8 +224,8 @@ impl Inner {
             }
             Call::ReadLog { .. } => return Err("a log is read from another node".into()),
             Call::Leave { shard } => self.has_left(from, shard).map_or(Reply::NotLeader, Reply::Left),
-            Call::BackUpShard { shard, backup } => {
-                self.back_up_here(shard, &backup).map_or(Reply::NotLeader, Reply::ShardBackup)
+            Call::BackUpShard { shard, backup, step } => {
+                self.back_up_here(shard, &backup, step).map_or(Reply::NotLeader, Reply::ShardBackup)
             }
             Call::DeleteQueue { shard, queue, only } => {
                 self.delete_here(shard, queue, only).await.map_or(Reply::NotLeader, Reply::Deletion)

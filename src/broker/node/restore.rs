@@ -5,11 +5,14 @@ mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::identity,
     sync::Arc,
     time::Duration,
 };
 
+use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, StateDigest};
+use ferrymq_queue::only_published;
 use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
@@ -19,7 +22,7 @@ use self::progress::Progress;
 use super::{Inner, PATIENCE};
 use crate::{
     archiving::{Replay, ReplayError, base_before, digest, read_to_restore},
-    catalogue::{Catalogue, Command, ShardSource},
+    catalogue::{Catalogue, Command, ShardSource, Upto},
     shard::Replica,
 };
 
@@ -184,6 +187,7 @@ impl Inner {
             left_out.push(error.to_string());
             Ok(())
         };
+        let (source, published) = source.split();
         let mut from = source.clone();
         let replay = loop {
             let mut replay = Replay::open(archive, &from).await.map_err(RestoreError::from);
@@ -211,29 +215,54 @@ impl Inner {
                 group.abandon_base().await?;
             }
         };
-        let mut parts = std::pin::pin!(replay.parts(group.refilled_to()));
-        while let Some(part) = parts.next().await {
-            match part {
-                Ok(part) => {
-                    group.refill(committed(part)).await?;
-                    self.got_on(replica, 0, progress).await;
-                }
-                Err(error) => {
-                    leave_out(error.into())?;
-                    leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
-                }
-            }
+        let mut is_whole = true;
+        if let Err(error) = self.restore_log(replica, &replay, identity, progress).await {
+            leave_out(error)?;
+            leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
+            is_whole = false;
         }
+        // Where an earlier attempt went on behind the cut, that one has compared.
+        let is_past_cut = published.as_ref().is_some_and(|entries| group.refilled_to() > *entries.start());
         // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
-        if let Some(then) = source.digest.as_ref().filter(|_| group.refilled_to() > 0) {
+        if let Some(then) = source.digest.as_ref().filter(|_| group.refilled_to() > 0 && !is_past_cut) {
             let (shard, (index, now)) = (group.id(), digest(group).await?);
             if StateDigest::differ(then, &now) {
                 leave_out(RestoreError::Different { shard, index, now, then: then.clone() })?;
+                is_whole = false;
+            }
+        }
+        // Not behind a state that differs: the next attempt could not tell that any more.
+        if let Some(entries) = published.filter(|_| is_whole) {
+            from.upto = Upto::Index(*entries.end());
+            let taken = match Replay::open(archive, &from).await {
+                Ok(replay) => self.restore_log(replica, &replay, only_published, progress).await,
+                Err(error) => Err(error.into()),
+            };
+            if let Err(error) = taken {
+                leave_out(error)?;
+                leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
             }
         }
         // Last: see `is_only_overdue`.
         left_out.extend(self.overdue_in(replica));
         Ok(left_out)
+    }
+
+    /// Takes the entries of a log that the replica lacks, with what is `kept` of each command.
+    async fn restore_log(
+        &self,
+        replica: &Replica,
+        replay: &Replay,
+        kept: fn(Bytes) -> Bytes,
+        progress: &mut Progress,
+    ) -> Result<(), RestoreError> {
+        let mut parts = std::pin::pin!(replay.parts(replica.group.refilled_to()));
+        while let Some(part) = parts.next().await {
+            let entries = committed(part?, kept);
+            replica.group.refill(entries).await?;
+            self.got_on(replica, 0, progress).await;
+        }
+        Ok(())
     }
 
     /// Takes a base, from the part on that an earlier attempt could not read.
@@ -281,8 +310,8 @@ impl Inner {
     }
 }
 
-fn committed(part: LogPart) -> Committed {
-    let entry = |Entry { term, time, command }| LogEntry { term, time, command };
+fn committed(part: LogPart, kept: fn(Bytes) -> Bytes) -> Committed {
+    let entry = |Entry { term, time, command }: Entry| LogEntry { term, time, command: command.map(kept) };
     Committed {
         first: part.first,
         term_before: part.term_before,

@@ -32,7 +32,7 @@ use tokio::{
 
 use super::*;
 use crate::{
-    archiving::{ArchiveOpener, Archiving, Jobs, Replay},
+    archiving::{ArchiveOpener, Archiving, BackupStep, Jobs, Replay},
     catalogue::{ShardSource, Upto},
 };
 
@@ -377,9 +377,9 @@ async fn a_backup_that_waits_for_another_one_gets_on_with_it() {
     let group = group_from_50(&directory).await;
     let (archiver, jobs) = (Arc::new(archive_in(&directory).1), Jobs::default());
     let _another = jobs.turn.acquire().await.unwrap();
-    let begun = jobs.ask("nightly", &group, &archiver);
+    let begun = jobs.ask("nightly", BackupStep::Base, &group, &archiver);
     archiver.gets_on();
-    assert_ne!(jobs.ask("nightly", &group, &archiver), begun);
+    assert_ne!(jobs.ask("nightly", BackupStep::Base, &group, &archiver), begun);
     group.stop().await;
 }
 

@@ -44,12 +44,12 @@ pub(super) async fn known(archive: &Archive, name: &str) -> Result<Result<Backup
 async fn row(archive: &Archive, cut: ShardCut) -> Result<Row, ArchiveError> {
     let base = archive.base(cut.group, &cut.base).await?;
     let (mut parts, mut last_at) = (0, None);
-    if base.index < cut.upto {
+    if base.index < cut.last() {
         let mut firsts = archive.log_from(cut.group, base.log_from).await?;
-        firsts.truncate(firsts.partition_point(|first| *first <= cut.upto));
+        firsts.truncate(firsts.partition_point(|first| *first <= cut.last()));
         parts = firsts.len();
         if let Some(first) = firsts.last() {
-            last_at = last_before(&archive.log_part(cut.group, *first).await?, cut.upto + 1);
+            last_at = last_before(&archive.log_part(cut.group, *first).await?, cut.last() + 1);
         }
     }
     Ok(Row { cut, base, parts, last_at })
@@ -69,7 +69,7 @@ fn print(cluster: &str, backup: &Backup, rows: &[Row]) -> String {
             base.index.to_string(),
             times::shown(Some(base.complete_at)),
             base.bytes.to_string(),
-            cut.upto.to_string(),
+            cut.last().to_string(),
             parts.to_string(),
             times::shown(*last_at),
         ]);

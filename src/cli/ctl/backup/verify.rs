@@ -36,18 +36,19 @@ pub(super) async fn run(archive: Archive, backup: Option<&str>) -> Result<Answer
 
 async fn of_backup(checker: &mut Checker, name: &str, read: Result<Backup, ArchiveError>) -> Result<(), ArchiveError> {
     let Some(backup) = keep_backup(checker, name, read)? else { return Ok(()) };
-    for ShardCut { group, base, upto, .. } in &backup.shards {
-        let Some(base) = checker.base(*group, base).await? else { continue };
-        if base.index >= *upto {
+    for cut in &backup.shards {
+        let (group, upto) = (cut.group, cut.last());
+        let Some(base) = checker.base(group, &cut.base).await? else { continue };
+        if base.index >= upto {
             continue;
         }
-        let firsts = checker.archive.log_from(*group, base.log_from).await;
+        let firsts = checker.archive.log_from(group, base.log_from).await;
         let Some(mut firsts) = checker.listed(firsts)? else { continue };
-        firsts.truncate(firsts.partition_point(|first| first <= upto));
+        firsts.truncate(firsts.partition_point(|first| *first <= upto));
         let next = base.index + 1;
-        let ended = checker.log(*group, &firsts, Some(next), &Gaps::default()).await?;
-        if let Some(ended) = ended.filter(|ended| ended <= upto) {
-            checker.hole(*group, ended, upto + 1);
+        let ended = checker.log(group, &firsts, Some(next), &Gaps::default()).await?;
+        if let Some(ended) = ended.filter(|ended| *ended <= upto) {
+            checker.hole(group, ended, upto + 1);
         }
     }
     Ok(())
@@ -104,8 +105,8 @@ async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(
     };
     let ended = checker.log(group, &firsts, begins, &gaps).await?;
     let with_base = |cut: &ShardCut| {
-        let base = bases.iter().find(|base| base.id == cut.base && base.index < cut.upto)?;
-        Some((cut.upto, base.index + 1))
+        let base = bases.iter().find(|base| base.id == cut.base && base.index < cut.last())?;
+        Some((cut.last(), base.index + 1))
     };
     let Some((upto, next)) = cuts.iter().filter_map(with_base).max() else { return Ok(()) };
     let ended = if firsts.is_empty() { Some(next) } else { ended };
