@@ -519,6 +519,28 @@ mod tests {
     }
 
     #[test]
+    fn what_is_published_is_left_of_an_entry_in_requests_of_the_same_numbers() {
+        let queue = QueueId::MIN;
+        let entry = |removes: bool| {
+            let (mut writer, mut out) = (CommandWriter::default(), BytesMut::new());
+            for sequence in 1..=2 {
+                if removes {
+                    writer.accept(queue, &[1]);
+                    writer.trim(queue, 7);
+                    writer.delete(queue);
+                }
+                if sequence == 2 {
+                    writer.skip(queue, 9);
+                    encode_enqueue(queue, b"message", &mut writer.out);
+                }
+                encode_request(&Request { node: 3, session: 4, sequence, commands: writer.take() }, &mut out);
+            }
+            out.freeze()
+        };
+        assert_eq!(only_published(entry(true)), entry(false));
+    }
+
+    #[test]
     fn outcomes_are_read_as_they_were_written() {
         let missed = Outcome::Missed { queues: vec![QueueId::MIN, QueueId::MAX] };
         let earlier = Outcome::Earlier { than: 9 };

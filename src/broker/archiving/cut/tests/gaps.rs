@@ -67,3 +67,39 @@ async fn a_gap_is_told_behind_a_base_of_a_backup_that_is_all_that_is_archived() 
         group.stop().await;
     }
 }
+
+/// Its base may be hours old by then, and the shard may have got another leader, and other bases.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_ends_behind_later_bases_and_not_behind_a_gap() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, archiver) = archive_in(&directory);
+    let write = async |gap: Option<ferrymq_archive::Gap>| {
+        let behind = base::Behind { gap, ..Default::default() };
+        base::write(&archiver.contact, led(&group), behind, |_| ()).await.unwrap().0
+    };
+    let first = write(None).await;
+    // As a leader that has just begun.
+    let end = async || {
+        archiver.places().clear();
+        let archives = async {
+            loop {
+                archiver.step(&group).await;
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = archives => panic!("it goes on"),
+            end = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &first.id)) => end.unwrap(),
+        }
+    };
+    let last = have_applied(&group, Bytes::from_static(b"word")).await;
+    assert_eq!(end().await.unwrap(), last);
+    write(None).await;
+    assert_eq!(end().await.unwrap(), last);
+    have_applied(&group, Bytes::from_static(b"word")).await;
+    write(Some(ferrymq_archive::Gap { from: last + 1, complete_until: 1 })).await;
+    let ended = end().await;
+    assert!(matches!(ended, Err(ArchivingError::Broken(7))), "{ended:?}");
+    group.stop().await;
+}
