@@ -290,7 +290,7 @@ pub(crate) fn encode_enqueue(queue: QueueId, message: &[u8], out: &mut BytesMut)
     out.write_bytes(message);
 }
 
-/// An entry with only those commands that add to a shard: nothing is settled, purged, trimmed or deleted by it. Its requests keep
+/// An entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests keep
 /// their numbers, so the same ones take effect, and its messages get the numbers that they got.
 #[must_use]
 pub fn only_published(entry: Bytes) -> Bytes {
@@ -303,6 +303,8 @@ pub fn only_published(entry: Bytes) -> Bytes {
                 Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
                 Command::Create { queue } => kept.create(queue),
                 Command::Skip { queue, upto } => kept.skip(queue, upto),
+                // Else an auto-delete queue would go with what came for its new consumer.
+                Command::Renew { queue, term } => kept.renew(queue, term),
                 // Whoever applies it stops there.
                 Command::Unknown => return entry,
                 Command::Accept { .. }
@@ -310,7 +312,6 @@ pub fn only_published(entry: Bytes) -> Bytes {
                 | Command::Discard { .. }
                 | Command::Delete { .. }
                 | Command::Passing { .. }
-                | Command::Renew { .. }
                 | Command::AllMade { .. }
                 | Command::Purge { .. }
                 | Command::Trim { .. } => {}
@@ -531,6 +532,7 @@ mod tests {
                 }
                 if sequence == 2 {
                     writer.skip(queue, 9);
+                    writer.renew(queue, 2);
                     encode_enqueue(queue, b"message", &mut writer.out);
                 }
                 encode_request(&Request { node: 3, session: 4, sequence, commands: writer.take() }, &mut out);
