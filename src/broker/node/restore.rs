@@ -22,7 +22,7 @@ use self::progress::Progress;
 use super::{Inner, PATIENCE};
 use crate::{
     archiving::{Replay, ReplayError, base_before, digest, read_to_restore},
-    catalogue::{Catalogue, Command, ShardSource, Upto},
+    catalogue::{Catalogue, Command, ShardSource},
     shard::Replica,
 };
 
@@ -187,8 +187,8 @@ impl Inner {
             left_out.push(error.to_string());
             Ok(())
         };
-        let (source, published) = source.split();
-        let mut from = source.clone();
+        let (whole, cut) = source.split();
+        let mut from = whole.clone();
         let replay = loop {
             let mut replay = Replay::open(archive, &from).await.map_err(RestoreError::from);
             if let Ok(Replay { base: Some(base), .. }) = &replay
@@ -215,33 +215,32 @@ impl Inner {
                 group.abandon_base().await?;
             }
         };
-        let mut is_whole = true;
+        let mut lacks_rest = false;
         if let Err(error) = self.restore_log(replica, &replay, identity, progress).await {
             leave_out(error)?;
-            leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
-            is_whole = false;
+            lacks_rest = true;
         }
         // Where an earlier attempt went on behind the cut, that one has compared.
-        let is_past_cut = published.as_ref().is_some_and(|entries| group.refilled_to() > *entries.start());
+        let is_past_cut = cut.is_some_and(|cut| group.refilled_to().saturating_sub(1) > cut);
         // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
-        if let Some(then) = source.digest.as_ref().filter(|_| group.refilled_to() > 0 && !is_past_cut) {
+        if let Some(then) = whole.digest.filter(|_| group.refilled_to() > 0 && !is_past_cut) {
             let (shard, (index, now)) = (group.id(), digest(group).await?);
-            if StateDigest::differ(then, &now) {
-                leave_out(RestoreError::Different { shard, index, now, then: then.clone() })?;
-                is_whole = false;
+            if StateDigest::differ(&then, &now) {
+                leave_out(RestoreError::Different { shard, index, now, then })?;
+                // Nothing is taken behind a state that differs: the next attempt could not tell that any more.
+                lacks_rest |= cut.is_some();
             }
         }
-        // Not behind a state that differs: the next attempt could not tell that any more.
-        if let Some(entries) = published.filter(|_| is_whole) {
-            from.upto = Upto::Index(*entries.end());
-            let taken = match Replay::open(archive, &from).await {
+        if cut.is_some() && !lacks_rest {
+            let taken = match Replay::open(archive, &ShardSource { upto: source.upto, ..from }).await {
                 Ok(replay) => self.restore_log(replica, &replay, only_published, progress).await,
                 Err(error) => Err(error.into()),
             };
-            if let Err(error) = taken {
-                leave_out(error)?;
-                leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
-            }
+            lacks_rest = taken.is_err();
+            taken.or_else(&mut leave_out)?;
+        }
+        if lacks_rest {
+            leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
         }
         // Last: see `is_only_overdue`.
         left_out.extend(self.overdue_in(replica));

@@ -1,7 +1,5 @@
 //! What a backup has of a shard, as the catalogue of a new cluster keeps it.
 
-use std::ops::RangeInclusive;
-
 use ferrymq_archive::ShardCut;
 
 use crate::catalogue::{ShardSource, Upto};
@@ -15,12 +13,13 @@ impl ShardSource {
         Self { group: cut.group, base: Some(cut.base), upto: Upto::Index(last), digest: Some(digest) }
     }
 
-    /// What is taken as a whole, with its digest; and the entries behind that of which only what was published is taken.
-    pub(crate) fn split(&self) -> (Self, Option<RangeInclusive<u64>>) {
+    /// What is taken as a whole, with its digest; and the index of its last entry, where there are more behind that, of which only
+    /// what was published is taken.
+    pub(crate) fn split(&self) -> (Self, Option<u64>) {
         let cut = self.digest.as_deref().and_then(|digest| digest.split_once('@'));
         let cut = cut.and_then(|(cut, digest)| Some((cut.parse::<u64>().ok()?, digest)));
-        let (Some((cut, digest)), Upto::Index(last)) = (cut, self.upto) else { return (self.clone(), None) };
+        let Some((cut, digest)) = cut else { return (self.clone(), None) };
         let whole = Self { upto: Upto::Index(cut), digest: Some(digest.to_owned()), ..self.clone() };
-        (whole, Some(cut.saturating_add(1)..=last))
+        (whole, Some(cut))
     }
 }
