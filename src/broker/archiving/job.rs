@@ -47,7 +47,8 @@ pub(crate) enum ShardBackup {
 }
 
 impl ShardBackup {
-    /// The cut once the step is done, which may go on with that of the step before; and bytes of a base.
+    /// The cut once the step is done, which may go on with that of the step before; and bytes of a base. None for an
+    /// end before that cut, which may not be archived then.
     pub(crate) fn cut(&self, group: u32, before: Option<&ShardCut>) -> Option<(ShardCut, u64)> {
         match self.clone() {
             Self::Done { base, upto, digest, bytes } => {
@@ -55,7 +56,7 @@ impl ShardBackup {
             }
             Self::Cut { upto, digest } => Some((ShardCut { upto, digest, ..before?.clone() }, 0)),
             Self::Ended { last } => {
-                let before = before?;
+                let before = before.filter(|before| before.upto <= last)?;
                 let published_upto = (last > before.upto && group != CATALOGUE_GROUP).then_some(last);
                 Some((ShardCut { published_upto, ..before.clone() }, 0))
             }

@@ -450,6 +450,8 @@ mod tests {
         assert!(matches!(decode(&count[..count.len() - 1]), Ok(Call::Count { for_client: false, .. })));
         let get = encode(&Call::Get { shard: 1, queue: 7, number: 3, again: false, room: 9, term: 2 });
         assert!(matches!(decode(&get[..get.len() - 1]), Ok(Call::Get { room: 9, term: 0, .. })));
+        let back_up = encode(&Call::BackUpShard { shard: 1, backup: "nightly".to_owned(), step: BackupStep::Cut });
+        assert!(matches!(decode(&back_up[..back_up.len() - 1]), Ok(Call::BackUpShard { step: BackupStep::Base, .. })));
         let propose = encode(&Call::Propose { command: vec![7], seen: Some(9) });
         assert_eq!(propose[..], [2, 1, 7, 1, 9]);
         assert!(matches!(decode(&propose[..3]), Ok(Call::Propose { seen: None, .. })));

@@ -204,16 +204,18 @@ impl Inner {
                 let (cut, more) = made?;
                 cuts.push(cut);
                 bytes += more;
-                let mut backups = self.backups();
-                let known = backups.get_mut(&view.name).filter(|known| known.began_at == view.began_at);
-                let view = known.ok_or_else(|| REMOVED.to_owned())?;
-                view.shards_done += 1;
-                view.shards = of_all;
-                view.bytes = bytes;
-                view.message = format!("{} of {} shards are in the archive", view.shards_done, view.shards);
+                self.go_on_with(view, |view| {
+                    view.shards_done += 1;
+                    view.shards = of_all;
+                    view.bytes = bytes;
+                    view.message = format!("{} of {} shards are in the archive", view.shards_done, view.shards);
+                })?;
             }
         }
         let mut cuts = self.end_together(cuts, job, got_on).await?;
+        self.go_on_with(view, |view| {
+            "all shards are in the archive, and it is being recorded".clone_into(&mut view.message)
+        })?;
         // The catalogue's cut may have its queues in another one, of which there is nothing here.
         let shards = self.shards_to_back_up().await?;
         if let Some(cut) = cuts.iter().find(|cut| cut.group != CATALOGUE_GROUP && !shards.contains(&cut.group)) {
@@ -257,6 +259,13 @@ impl Inner {
         let Some(why) = why_to_remove(&archive, &backup).await else { return Ok(backup) };
         archive.remove_backup(&backup.name).await.map_err(|error| error.to_string())?;
         Err(why.into())
+    }
+
+    /// Notes how far a backup is that was begun so, unless it was removed meanwhile.
+    fn go_on_with(&self, begun: &BackupView, note: impl FnOnce(&mut BackupView)) -> Result<(), NotMade> {
+        let mut backups = self.backups();
+        let known = backups.get_mut(&begun.name).filter(|known| known.began_at == begun.began_at);
+        known.map(note).ok_or_else(|| REMOVED.to_owned().into())
     }
 
     /// Has all shards cut anew, now that their bases are there, and then the catalogue; and only then asks where their logs end.
@@ -309,6 +318,9 @@ impl Inner {
                 }
                 Some(ShardBackup::Broken) => {
                     return Err(format!("the archive lacks the base of shard {shard}, or log behind it").into());
+                }
+                Some(ShardBackup::Ended { .. }) => {
+                    return Err(format!("a former leader of shard {shard} gave an end before its cut").into());
                 }
                 Some(_) => {}
                 None => why = Some("it has no leader".to_owned()),
