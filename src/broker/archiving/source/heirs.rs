@@ -54,7 +54,9 @@ impl Heir {
         for &lost in &self.before {
             let found = match or_unfinished(source(archive, lost, upto).await, upto, allow_partial, missing) {
                 Ok(Some(found)) => found,
-                Ok(None) | Err(SourceError::NoBase { .. } | SourceError::Gap { .. }) => continue,
+                Ok(None) => continue,
+                // Not so for the one that had the queues at that moment: another time gives their messages, and that is to be said.
+                Err(SourceError::NoBase { .. } | SourceError::Gap { .. }) if self.begins_with != Some(lost) => continue,
                 Err(error) => return Err(error),
             };
             // One that is archived later had a leader, and that confirms before the catalogue hears of it.
