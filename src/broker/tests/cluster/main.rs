@@ -42,6 +42,7 @@ mod nodes;
 mod offsets;
 mod one_way;
 mod outages;
+mod passed_on;
 mod queues;
 mod reads;
 mod recovering;

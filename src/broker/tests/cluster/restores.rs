@@ -74,7 +74,7 @@ fn problems(cluster: &Cluster) -> String {
 }
 
 /// What is listed as missing, once all shards are there.
-async fn missing_in(cluster: &Cluster) -> String {
+pub(crate) async fn missing_in(cluster: &Cluster) -> String {
     until("all are there", || cluster.node(0).restoration().is_some_and(|view| view.left == 0)).await;
     cluster.node(0).restoration().unwrap().missing.join("; ")
 }
