@@ -49,6 +49,7 @@ pub struct Session {
     access: Access,
     /// What there is for clients of its address.
     memory: Memory,
+    events: Arc<EventSender>,
     publisher: Arc<Publisher>,
     lists: Lists,
     logs: LogConsumers,
@@ -70,16 +71,16 @@ impl Session {
     ) -> Result<Self, Refusal> {
         let access = Access::open(&node, identity, host.clone())?;
         let number = node.next_session();
-        let room = Semaphore::new(ROOM as usize);
-        let publisher = Arc::new(Publisher { virtual_host: host.clone(), events: events.clone(), room });
-        node.add_session(number, &access, events);
+        node.add_session(number, &access, events.clone());
+        let (events, room) = (Arc::new(events), Semaphore::new(ROOM as usize));
+        let publisher = Arc::new(Publisher { virtual_host: host.clone(), events: Arc::downgrade(&events), room });
         // Sessions that publish little do not all begin with the same partition.
         let turn = AtomicU32::new(number as u32);
         let memory = node.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
         let (lists, promised) = (Lists::new(), Promised::default());
         let session =
-            Self { node, number, host, access, memory, publisher, lists, logs, promised, turn, heard, learnt };
+            Self { node, number, host, access, memory, events, publisher, lists, logs, promised, turn, heard, learnt };
         if !session.access.is_valid(&session.node) {
             // It went after it was looked up, and before the session could be told.
             let user = &identity.user;
@@ -238,7 +239,7 @@ impl Session {
         self.see_own(place).await?;
         let from = self.node.find_in_log(place, wanted.position.unwrap_or(LogPosition::Next)).await?;
         let consumer = ConsumerId(self.node.consumers().next_number());
-        let (channel, filter, events) = (wanted.channel, wanted.filter.clone(), self.publisher.events.clone());
+        let (channel, filter, events) = (wanted.channel, wanted.filter.clone(), EventSender::clone(&self.events));
         let (shard, queue, memory) = (place.shard, place.id, self.memory.clone());
         let new = NewLogConsumer { consumer, shard, queue, from, filter, prefetch, channel, events, memory };
         self.logs.add(&self.node, new);
@@ -267,7 +268,7 @@ impl Session {
         let attachment = self.node.consumers().add(NewConsumer {
             session: self.number,
             channel: subscription.channel,
-            events: self.publisher.events.clone(),
+            events: EventSender::clone(&self.events),
             shard: place.shard,
             queue: place.id,
             prefetch: subscription.prefetch.map(Into::into),

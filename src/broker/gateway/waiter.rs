@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
@@ -20,7 +20,8 @@ use crate::counters::Count;
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) virtual_host: VirtualHostName,
-    pub(crate) events: EventSender,
+    /// They go with the session: a publish outlasts it for as long as its shard has no leader, and would keep 2 KiB of them.
+    pub(crate) events: Weak<EventSender>,
     /// Bytes that may still be put under way.
     pub(crate) room: Semaphore,
 }
@@ -148,7 +149,9 @@ pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &
             // Before it is told: who has heard of it finds it counted.
             consumers.counters().add(Count::Confirmed, stored as u64);
             // The session may be gone.
-            let _ = publisher.events.send(Event::Confirms { channel, confirms });
+            if let Some(events) = publisher.events.upgrade() {
+                let _ = events.send(Event::Confirms { channel, confirms });
+            }
         }
     };
     for waiter in waiters {
@@ -211,16 +214,20 @@ mod tests {
         }
     }
 
-    fn publisher() -> (Arc<Publisher>, ferrymq_core::EventReceiver) {
+    fn publisher() -> (Arc<Publisher>, Arc<EventSender>, ferrymq_core::EventReceiver) {
         let (sender, receiver) = events();
-        let virtual_host = VirtualHostName::root();
-        (Arc::new(Publisher { virtual_host, events: sender, room: Semaphore::new(0) }), receiver)
+        let (virtual_host, sender) = (VirtualHostName::root(), Arc::new(sender));
+        (
+            Arc::new(Publisher { virtual_host, events: Arc::downgrade(&sender), room: Semaphore::new(0) }),
+            sender,
+            receiver,
+        )
     }
 
     #[test]
     fn messages_for_a_queue_that_is_gone_are_found_again_with_who_waits_for_them() {
         let (gone, there) = (QueueId::MIN, QueueId::MAX);
-        let (publisher, _events) = publisher();
+        let (publisher, _sender, _events) = publisher();
         let (mut commands, mut waiters) = (CommandWriter::default(), Vec::new());
         for (sequence, (queue, text)) in (1..).zip([(gone, "a"), (there, "b"), (gone, "c")]) {
             commands.enqueue(queue, &message(text));
@@ -237,7 +244,7 @@ mod tests {
     #[test]
     fn a_message_that_missed_many_queues_is_there_once() {
         let queues: Vec<QueueId> = (1..=100).filter_map(QueueId::new).collect();
-        let (publisher, _events) = publisher();
+        let (publisher, _sender, _events) = publisher();
         let several = ["a", "b"].map(|text| {
             let several = Several::new(queues.clone(), publisher.clone(), None, 1);
             (message(text), Arc::new(several))
@@ -264,7 +271,7 @@ mod tests {
             ([Confirmation::Rejected, Confirmation::Stored], Confirmation::Stored),
             ([Confirmation::Rejected, Confirmation::Rejected], Confirmation::Rejected),
         ] {
-            let (publisher, mut events) = publisher();
+            let (publisher, _sender, mut events) = publisher();
             let tag = Some(Tag { channel: 1, sequence: 7 });
             let queues = [QueueId::MIN, QueueId::MAX];
             let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
@@ -281,7 +288,7 @@ mod tests {
     #[test]
     fn a_message_that_one_queue_has_and_another_never_gets_is_not_confirmed() {
         for refused_first in [true, false] {
-            let (publisher, mut events) = publisher();
+            let (publisher, _sender, mut events) = publisher();
             let (tag, queues) = (Some(Tag { channel: 1, sequence: 7 }), [QueueId::MIN, QueueId::MAX]);
             let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
             let [lost, kept] = queues.map(|queue| vec![Waiter::PublishedToOneOf { queue, several: several.clone() }]);
