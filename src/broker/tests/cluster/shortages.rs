@@ -11,7 +11,7 @@ use ferrymq_core::{
     BindingDeclaration, ExchangeDeclaration, ExchangeKind, ExchangeName, QueueName, RoutingKey, Session as _, Work,
 };
 
-use crate::{Cluster, in_time, queue, until};
+use crate::{Client, Cluster, bodies, in_time, queue, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -198,6 +198,32 @@ async fn exchanges_and_queues_are_made_as_long_as_there_is_memory_for_them() {
         client.declare("q").await;
         client.session.delete_exchange(&exchange(0).name, false).await.unwrap();
         client.session.declare_exchange(exchange(8)).await.unwrap();
+    })
+    .await;
+}
+
+/// Some clients connect for each message, and a shard's outbox takes those of hundreds of thousands.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_publish_that_waits_for_a_leader_does_not_keep_the_events_of_a_session_that_has_ended() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let mut publisher = cluster.client(0).await;
+        publisher.declare("q").await;
+        cluster.all_healthy().await;
+        for ordinal in [1, 2] {
+            cluster.stop(ordinal).await;
+        }
+        publisher.publish("q", "m").await;
+        let Client { session, events, .. } = publisher;
+        drop(session);
+        until("nothing keeps its events", || events.is_closed()).await;
+        for ordinal in [1, 2] {
+            cluster.start(ordinal).await;
+        }
+        cluster.all_serve().await;
+        let mut consumer = cluster.client(0).await;
+        consumer.consume("q", 1).await;
+        assert_eq!(bodies(&consumer.receive(1).await), ["m"]);
     })
     .await;
 }
