@@ -100,7 +100,7 @@ spec:
                   nullable: true
                   type: integer
                 completionTime:
-                  description: "When it was complete. It has each queue as that was at some moment between `startTime` and this, not all at the same."
+                  description: When it was complete. It has the cluster as of the seconds before this, and nothing that was confirmed later.
                   format: date-time
                   nullable: true
                   type: string

@@ -93,7 +93,7 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_time: Option<Time>,
 
-    /// When it was complete. It has each queue as that was at some moment between `startTime` and this, not all at the same.
+    /// When it was complete. It has the cluster as of the seconds before this, and nothing that was confirmed later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion_time: Option<Time>,
 
