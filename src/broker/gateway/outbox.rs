@@ -22,7 +22,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::Waiter;
+use super::waiter::{Waiter, Waiters};
 
 /// Requests on their way at a time.
 const UNDER_WAY: usize = 4;
@@ -30,7 +30,7 @@ const UNDER_WAY: usize = 4;
 const REQUEST_BYTES: usize = 1 << 20;
 /// Messages that a request settles, or little more: nobody else gets at the shard while it takes effect.
 const REQUEST_SETTLES: usize = 50_000;
-/// Bytes of commands that have not taken effect, at which publishers wait.
+/// Bytes of commands that have not taken effect, and of what is kept beside them, at which publishers wait.
 const ENOUGH_BYTES: usize = 16 << 20;
 /// Segments that are smaller count as so many bytes: whole requests are to be on their way all the same.
 const SMALLEST_SEGMENT: usize = 4 * REQUEST_BYTES;
@@ -67,7 +67,7 @@ pub(crate) struct Outbox {
     shard: u32,
     node: u64,
     state: Mutex<State>,
-    /// Bytes of commands that have not taken effect.
+    /// Bytes of commands that have not taken effect, and of what is kept beside them.
     bytes: AtomicUsize,
     /// There may be less than enough of them again.
     room: Notify,
@@ -79,9 +79,9 @@ struct State {
     /// The run that requests name: this one, or a later one than the shard knows of.
     run: u64,
     gathered: CommandWriter,
-    waiters: Vec<Waiter>,
+    waiters: Waiters,
     /// Behind these nothing else fits; they wait for their turn.
-    full: VecDeque<(Bytes, Vec<Waiter>)>,
+    full: VecDeque<(Bytes, Waiters)>,
     last: u64,
     sent: VecDeque<Sent>,
     /// The last request that the shard wanted after it was let go of.
@@ -90,7 +90,7 @@ struct State {
 
 impl State {
     /// What is to be sent next, where there is anything.
-    fn next(&mut self) -> Option<(Bytes, Vec<Waiter>)> {
+    fn next(&mut self) -> Option<(Bytes, Waiters)> {
         let gathered = |state: &mut Self| (state.gathered.take(), std::mem::take(&mut state.waiters));
         self.full.pop_front().or_else(|| (!self.gathered.is_empty()).then(|| gathered(self)))
     }
@@ -98,11 +98,11 @@ impl State {
     /// Who waits for the last of what has not taken effect, where there is anything.
     fn last_waiters(&mut self) -> Option<&mut Vec<Waiter>> {
         if !self.gathered.is_empty() {
-            return Some(&mut self.waiters);
+            return Some(&mut self.waiters.list);
         }
         match self.full.back_mut() {
-            Some((_, waiters)) => Some(waiters),
-            None => self.sent.back_mut().map(|sent| &mut sent.waiters),
+            Some((_, waiters)) => Some(&mut waiters.list),
+            None => self.sent.back_mut().map(|sent| &mut sent.waiters.list),
         }
     }
 }
@@ -110,7 +110,7 @@ impl State {
 struct Sent {
     sequence: u64,
     commands: Bytes,
-    waiters: Vec<Waiter>,
+    waiters: Waiters,
     /// When its last copy was sent.
     at: Instant,
     /// The same, or when the link was last seen to hold that up.
@@ -138,8 +138,8 @@ impl Outbox {
         let State { waiters, full, sent, .. } = std::mem::replace(&mut *state, anew);
         self.all.bytes.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
         self.room.notify_waiters();
-        let sent = sent.into_iter().flat_map(|sent| sent.waiters);
-        sent.chain(full.into_iter().flat_map(|(_, waiters)| waiters)).chain(waiters).collect()
+        let sent = sent.into_iter().flat_map(|sent| sent.waiters.list);
+        sent.chain(full.into_iter().flat_map(|(_, waiters)| waiters.list)).chain(waiters.list).collect()
     }
 
     /// Puts commands, whose effect is told to the waiter.
@@ -147,15 +147,15 @@ impl Outbox {
         let mut state = self.state();
         let before = state.gathered.len();
         put(&mut state.gathered);
-        let more = state.gathered.len() - before;
-        self.bytes.fetch_add(more, Ordering::Relaxed);
-        self.all.bytes.fetch_add(more, Ordering::Relaxed);
+        let commands = state.gathered.len() - before;
         let is_full = state.gathered.len() > REQUEST_BYTES || state.gathered.settled() > REQUEST_SETTLES;
         if before > 0 && is_full {
             let full = (state.gathered.take_first(before), std::mem::take(&mut state.waiters));
             state.full.push_back(full);
         }
-        state.waiters.extend(waiter);
+        let more = commands + waiter.map_or(0, |waiter| state.waiters.push(waiter));
+        self.bytes.fetch_add(more, Ordering::Relaxed);
+        self.all.bytes.fetch_add(more, Ordering::Relaxed);
         self.send_gathered(&mut state, by);
     }
 
@@ -201,12 +201,13 @@ impl Outbox {
         let mut state = self.state();
         let at = state.sent.iter().position(|sent| sent.sequence == sequence).filter(|_| state.run == run)?;
         let Sent { commands, waiters, .. } = state.sent.remove(at)?;
-        self.all.bytes.fetch_sub(commands.len(), Ordering::Relaxed);
-        if self.bytes.fetch_sub(commands.len(), Ordering::Relaxed) >= self.all.share {
+        let less = commands.len() + waiters.bytes;
+        self.all.bytes.fetch_sub(less, Ordering::Relaxed);
+        if self.bytes.fetch_sub(less, Ordering::Relaxed) >= self.all.share {
             self.room.notify_waiters();
         }
         self.send_gathered(&mut state, by);
-        Some((commands, waiters))
+        Some((commands, waiters.list))
     }
 
     /// Sends what is on its way again, from this request on.
@@ -289,14 +290,15 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
+    use std::{cell::RefCell, sync::Weak};
 
     use bytes::BytesMut;
-    use ferrymq_core::{Confirmation, ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_core::{Confirmation, ExchangeName, Message, Properties, RoutingKey, VirtualHostName};
     use ferrymq_queue::{Effects, Moment, Outcome, QueueId, ShardMachine, decode_outcomes, encode_request};
+    use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::gateway::{Consumers, complete};
+    use crate::gateway::{Consumers, Publisher, Several, complete};
 
     #[derive(Default)]
     struct Seen(RefCell<Vec<u64>>);
@@ -381,13 +383,17 @@ mod tests {
     }
 
     fn publish(outbox: &Outbox, by: &impl Submit, bytes: usize) {
+        publish_for(None, outbox, by, bytes);
+    }
+
+    fn publish_for(waiter: Option<Waiter>, outbox: &Outbox, by: &impl Submit, bytes: usize) {
         let message = Message {
             exchange: ExchangeName::default_exchange(),
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from(vec![0; bytes]),
         };
-        outbox.push(by, None, |commands| commands.enqueue(QueueId::MIN, &message));
+        outbox.push(by, waiter, |commands| commands.enqueue(QueueId::MIN, &message));
     }
 
     #[test]
@@ -505,6 +511,49 @@ mod tests {
         assert!(futures::poll!(&mut room).is_pending());
         outbox.took_effect(&sizes, 1, 1);
         room.await;
+    }
+
+    fn publisher() -> Arc<Publisher> {
+        Arc::new(Publisher { virtual_host: VirtualHostName::root(), events: Weak::new(), room: Semaphore::new(0) })
+    }
+
+    /// The bytes that count for each message of one byte, by how many are taken while nobody leads. Each has these waiters.
+    fn counted_for(waiters: impl Fn() -> Vec<Waiter>) -> usize {
+        let (all, sizes) = (Backlog::new(4 << 20), Sizes::default());
+        let (outbox, mut taken) = (Outbox::new(1, 1, 1, all.clone()), 0);
+        while outbox.has_room() {
+            waiters().into_iter().for_each(|waiter| publish_for(Some(waiter), &outbox, &sizes, 1));
+            taken += 1;
+        }
+        let mut sequence = 1;
+        while outbox.took_effect(&sizes, 1, sequence).is_some() {
+            sequence += 1;
+        }
+        assert_eq!([&outbox.bytes, &all.bytes].map(|bytes| bytes.load(Ordering::Relaxed)), [0, 0]);
+        all.enough / taken
+    }
+
+    #[test]
+    fn who_waits_for_a_message_counts_and_a_session_once_for_those_in_a_row() {
+        let by = |publisher| vec![Waiter::Published { queue: QueueId::MIN, publisher, tag: None, room: 1 }];
+        let same = publisher();
+        let (of_one, of_many) = (counted_for(|| by(same.clone())), counted_for(|| by(publisher())));
+        assert!((size_of::<Waiter>()..120).contains(&of_one), "{of_one}");
+        assert!(of_many > of_one + size_of::<Publisher>(), "{of_many}");
+    }
+
+    #[test]
+    fn the_list_of_the_queues_of_a_message_counts_once_in_a_shard() {
+        // Five of them are in this shard.
+        let queues: Vec<(QueueId, u32)> = (1..=500).filter_map(QueueId::new).zip((0..100).cycle()).collect();
+        let counted = counted_for(|| {
+            let several =
+                Arc::new(Several::new(queues.iter().map(|(queue, _)| *queue).collect(), publisher(), None, 1));
+            let here = (0..queues.len()).filter(|copy| queues[*copy].1 == 1);
+            here.map(|copy| several.waiter(queues[copy], &queues[..copy])).collect()
+        });
+        let list = queues.len() * size_of::<QueueId>();
+        assert!((list..2 * list).contains(&counted), "{counted}");
     }
 
     #[tokio::test]

@@ -16,6 +16,9 @@ use tokio::sync::{Semaphore, oneshot};
 use super::Consumers;
 use crate::counters::Count;
 
+/// Bytes of a [`Publisher`] and what it points to, which a publish that waits keeps of a session that has ended.
+const PUBLISHER_BYTES: usize = 150;
+
 /// One session's publishing: where its confirms go, and how much it may have under way.
 #[derive(Debug)]
 pub(crate) struct Publisher {
@@ -31,6 +34,8 @@ pub(crate) struct Publisher {
 pub(crate) struct Several {
     /// Queues that it went to.
     queues: Mutex<Vec<QueueId>>,
+    /// How many these are, to be read without the lock.
+    listed: AtomicUsize,
     /// Of how many it is not known yet whether they have it.
     left: AtomicUsize,
     /// One of them has it.
@@ -47,18 +52,58 @@ pub(crate) struct Several {
 pub(crate) enum Waiter {
     /// A publisher: its message is in its only queue.
     Published { queue: QueueId, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32 },
-    /// A publisher: its message is in one of its queues.
-    PublishedToOneOf { queue: QueueId, several: Arc<Several> },
+    /// A publisher: its message is in one of its queues. What all copies share counts with the first in each shard: any of
+    /// these may be the one that keeps it for long.
+    PublishedToOneOf { queue: QueueId, several: Arc<Several>, is_first: bool },
     /// Whoever settled: these messages are settled, and no longer held.
     Settled { queue: QueueId, messages: Vec<u64> },
     /// Whoever waits for it.
     Done(oneshot::Sender<()>),
 }
 
+/// Who waits for one request.
+#[derive(Default)]
+pub(super) struct Waiters {
+    pub(super) list: Vec<Waiter>,
+    /// What publishes among them keep in memory. Others do not count: they do not wait for room.
+    pub(super) bytes: usize,
+}
+
+impl Waiters {
+    /// One more waits. Gives the bytes that are kept for that.
+    pub(super) fn push(&mut self, waiter: Waiter) -> usize {
+        let bytes = match &waiter {
+            Waiter::Published { publisher, .. } => match self.list.last() {
+                Some(Waiter::Published { publisher: last, .. }) if Arc::ptr_eq(last, publisher) => size_of::<Waiter>(),
+                _ => size_of::<Waiter>() + PUBLISHER_BYTES,
+            },
+            Waiter::PublishedToOneOf { several, is_first: true, .. } => size_of::<Waiter>() + several.bytes(),
+            Waiter::PublishedToOneOf { is_first: false, .. } => size_of::<Waiter>(),
+            Waiter::Settled { .. } | Waiter::Done(_) => 0,
+        };
+        self.list.push(waiter);
+        self.bytes += bytes;
+        bytes
+    }
+}
+
 impl Several {
     pub(crate) fn new(queues: Vec<QueueId>, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32) -> Self {
         let (left, kept, refused) = (AtomicUsize::new(queues.len()), AtomicBool::default(), AtomicBool::default());
-        Self { queues: Mutex::new(queues), left, kept, refused, publisher, tag, room }
+        let listed = AtomicUsize::new(queues.len());
+        Self { queues: Mutex::new(queues), listed, left, kept, refused, publisher, tag, room }
+    }
+
+    /// Who waits for its copy for a queue in a shard, which is put behind those for the queues `before`.
+    pub(crate) fn waiter(self: &Arc<Self>, (queue, shard): (QueueId, u32), before: &[(QueueId, u32)]) -> Waiter {
+        // From behind: so all copies for a shard together look at each queue once at most.
+        let is_first = before.iter().rev().all(|(_, other)| *other != shard);
+        Waiter::PublishedToOneOf { queue, several: self.clone(), is_first }
+    }
+
+    /// What it keeps in memory until the last of its queues has the message.
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.listed.load(Ordering::Relaxed) * size_of::<QueueId>() + PUBLISHER_BYTES
     }
 
     /// Of these queues, those that it did not go to before: it does now.
@@ -67,6 +112,7 @@ impl Several {
         let before: HashSet<QueueId> = known.iter().copied().collect();
         queues.retain(|(queue, _)| !before.contains(queue));
         known.extend(queues.iter().map(|(queue, _)| *queue));
+        self.listed.store(known.len(), Ordering::Relaxed);
         self.left.fetch_add(queues.len(), Ordering::AcqRel);
         queues
     }
@@ -111,7 +157,7 @@ pub(crate) fn missed(waiters: Vec<Waiter>, commands: Bytes, gone: &[QueueId]) ->
             Waiter::Published { queue, publisher, tag, room } if gone.contains(&queue) => {
                 (queue, Arc::new(Several::new(vec![queue], publisher, tag, room)))
             }
-            Waiter::PublishedToOneOf { queue, several } if gone.contains(&queue) => (queue, several),
+            Waiter::PublishedToOneOf { queue, several, .. } if gone.contains(&queue) => (queue, several),
             other => {
                 others.push(other);
                 continue;
@@ -254,7 +300,7 @@ mod tests {
         for queue in queues.iter().copied() {
             for (message, several) in &several {
                 commands.enqueue(queue, message);
-                waiters.push(Waiter::PublishedToOneOf { queue, several: several.clone() });
+                waiters.push(several.waiter((queue, 1), &[]));
             }
         }
         let gone = &queues[10..];
@@ -277,8 +323,7 @@ mod tests {
             let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
             assert_eq!(several.goes_to(vec![(QueueId::MIN, 1)]), [], "it went there before");
             for (queue, outcome) in queues.into_iter().zip(outcomes) {
-                let waiter = Waiter::PublishedToOneOf { queue, several: several.clone() };
-                complete(vec![waiter], outcome, &Consumers::default());
+                complete(vec![several.waiter((queue, 1), &[])], outcome, &Consumers::default());
             }
             let Ok(Event::Confirms { confirms, .. }) = events.try_recv() else { panic!("nothing was told") };
             assert_eq!(confirms, [(7, wanted)]);
@@ -291,7 +336,7 @@ mod tests {
             let (publisher, _sender, mut events) = publisher();
             let (tag, queues) = (Some(Tag { channel: 1, sequence: 7 }), [QueueId::MIN, QueueId::MAX]);
             let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
-            let [lost, kept] = queues.map(|queue| vec![Waiter::PublishedToOneOf { queue, several: several.clone() }]);
+            let [lost, kept] = queues.map(|queue| vec![several.waiter((queue, 1), &[])]);
             let consumers = Consumers::default();
             if refused_first {
                 refuse(lost, &consumers);

@@ -30,9 +30,9 @@ impl Inner {
         }
         let numbers = queues.iter().map(|(queue, _)| *queue).collect();
         let several = Arc::new(Several::new(numbers, publisher.clone(), tag, room));
-        for (queue, shard) in queues.iter().copied() {
+        for (copy, (queue, shard)) in queues.iter().copied().enumerate() {
             self.until_room(std::iter::once(shard)).await;
-            let waiter = Waiter::PublishedToOneOf { queue, several: several.clone() };
+            let waiter = several.waiter((queue, shard), &queues[..copy]);
             self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
         }
     }
@@ -45,17 +45,19 @@ impl Inner {
             let knows = this.catch_up().await.is_ok();
             for Missed { several, gone, message } in missed {
                 let instead = if knows { this.queues_now(&several, &gone, &message).await } else { None };
-                let waiter = |queue| Waiter::PublishedToOneOf { queue, several: several.clone() };
+                let waiter = |queue| Waiter::PublishedToOneOf { queue, several: several.clone(), is_first: false };
                 let Some(instead) = instead else {
                     refuse(gone.into_iter().map(waiter).collect(), this.consumers());
                     continue;
                 };
-                for (copy, (queue, shard)) in several.goes_to(instead).into_iter().enumerate() {
+                let instead = several.goes_to(instead);
+                for (copy, (queue, shard)) in instead.iter().copied().enumerate() {
                     // The first has the room of the one that missed its queue.
                     if copy > 0 {
                         this.until_room(std::iter::once(shard)).await;
                     }
-                    this.put(shard, Some(waiter(queue)), |commands| commands.enqueue(queue, &message));
+                    let waiter = several.waiter((queue, shard), &instead[..copy]);
+                    this.put(shard, Some(waiter), |commands| commands.enqueue(queue, &message));
                 }
                 complete(gone.into_iter().map(waiter).collect(), Confirmation::Rejected, this.consumers());
             }
