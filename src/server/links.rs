@@ -2,12 +2,12 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream};
+use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream, resolve};
 use ferrymq_core::{MostPlaces, Places};
 use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, split},
-    net::{TcpListener, TcpStream, lookup_host},
+    net::{TcpListener, TcpStream},
     sync::mpsc,
     task::JoinSet,
 };
@@ -47,7 +47,7 @@ impl SecureNetwork {
 impl Network for SecureNetwork {
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         Box::pin(async move {
-            let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+            let found = resolve(address).await?;
             let connecting: Connecting<'a> = Box::pin(self.open(address, found));
             Ok(connecting)
         })

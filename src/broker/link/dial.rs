@@ -28,7 +28,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for a single question: enough for three search domains, and less than the 20 s for which the operator waits while a
 /// cluster is formed. So a name that is never found holds up no majority.
 const QUESTION_LOOKUP_TIMEOUT: Duration = Duration::from_secs(16);
-/// While no lookup ends, another one begins this often: a single question that was lost costs no more than that.
+/// While no lookup ends, another one is asked for this often: a single question that was lost costs no more than that.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(2);
 /// A node that is not there is tried again this often.
 const RETRY: Duration = Duration::from_millis(100);

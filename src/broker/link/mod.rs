@@ -8,6 +8,7 @@
 //! | `frame.rs` | frames, and the hello that begins a connection |
 //! | `connection.rs` | an open connection: frames out and in, pings |
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
+//! | `names.rs` | lookups of names by the operating system, shared by all who ask |
 //! | `dial.rs` | connections to one other node, kept up |
 //! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
 //! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
@@ -20,6 +21,7 @@ mod deadline;
 mod dial;
 mod frame;
 mod listen;
+mod names;
 mod network;
 mod pings;
 
@@ -39,6 +41,7 @@ pub(crate) use call::{
 pub(crate) use dial::{Peer, ask, find, is_another_node, who_is_at};
 pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
+pub use names::resolve;
 pub use network::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 
 /// What a node does with what comes in. Implemented once, by the node.

@@ -1,11 +1,13 @@
 //! What carries connections between nodes: TCP, or a simulation.
 
-use std::{future::Future, io, net::SocketAddr, pin::Pin};
+use std::{future::Future, io, pin::Pin};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream, lookup_host},
+    net::{TcpListener, TcpStream},
 };
+
+use super::resolve;
 
 /// An open connection. Each end sees that the other has gone once both halves there are dropped.
 pub struct Stream {
@@ -60,7 +62,7 @@ pub struct Tcp;
 impl Network for Tcp {
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
         Box::pin(async move {
-            let found: Vec<SocketAddr> = lookup_host(address).await?.collect();
+            let found = resolve(address).await?;
             let connecting: Connecting<'a> =
                 Box::pin(async move { Stream::try_from(TcpStream::connect(found.as_slice()).await?) });
             Ok(connecting)
