@@ -137,8 +137,8 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
     let is_all_read = unread.is_empty();
     plan.left.extend(unread);
     if arguments.queues.is_empty() {
-        for name in totals.unplanned(links.both()?.0, &plan).await? {
-            plan.miss(&name, "it has messages, and was not listed when this began");
+        for (name, why) in totals.unplanned(links.both()?.0, &plan).await? {
+            plan.miss(&name, why);
         }
     }
     links.forget().await;

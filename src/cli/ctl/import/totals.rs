@@ -24,6 +24,11 @@ use super::{
 const FRESH: Duration = Duration::from_secs(5);
 /// Between two lists, while they differ from what is counted.
 const LOOK: Duration = Duration::from_millis(500);
+/// Why a queue that no plan has is missed.
+const FILLED: &str = "it has messages, and was not listed when this began";
+/// The same, of one that does not serve.
+const UNCOUNTED: &str =
+    "it was not listed when this began, and cannot be counted: see that its node runs, and that it has a leader";
 
 /// The messages of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,31 +150,44 @@ impl Totals {
         }
     }
 
-    /// The queues with messages that a plan would have now, and `planned` has not.
+    /// The queues that a plan would have now and `planned` has not, where they have messages or may have; and why each is missed.
     ///
     /// # Errors
     ///
     /// Where RabbitMQ cannot be asked.
-    pub(super) async fn unplanned(&self, from: &Link, planned: &Plan) -> Result<Vec<String>, ImportError> {
-        let planned: BTreeSet<&str> = planned.queues.iter().map(|queue| queue.name.as_str()).collect();
-        let queues = self.management.queues(&self.virtual_host).await?;
-        let now = plan::plan(&Definitions { queues, ..Definitions::default() }, &[]);
-        let mut names = Vec::new();
-        for queue in now.queues.into_iter().filter(|queue| queue.has_messages && !planned.contains(queue.name.as_str()))
-        {
-            // Both, as a total lacks what has just come, and a count what is held.
-            let total = self.queues.get(&queue.name).map_or(0, |total| total.all);
-            let counted = match from.count(&from.channel().await?, &queue.name).await {
+    pub(super) async fn unplanned(
+        &mut self,
+        from: &Link,
+        planned: &Plan,
+    ) -> Result<Vec<(String, &'static str)>, ImportError> {
+        let mut names = self.movable().await?;
+        for queue in &planned.queues {
+            names.remove(&queue.name);
+        }
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut counts = Vec::new();
+        for name in names {
+            let counted = match from.count(&from.channel().await?, &name).await {
                 Ok(count) => count.messages,
-                // It was deleted since.
+                // It was deleted since, or its node is down: both are NOT_FOUND.
                 Err(ImportError::Refused { .. }) => 0,
                 Err(error) => return Err(error),
             };
-            if total > 0 || counted > 0 {
-                names.push(queue.name);
-            }
+            counts.push((name, counted));
         }
-        Ok(names)
+        // In this order: a queue that has no total as it was deleted is not declared after that.
+        self.list().await?;
+        let declared = self.movable().await?;
+        Ok(missed(counts, &self.queues, &declared))
+    }
+
+    /// The queues that are declared now, and whose messages a plan would move.
+    async fn movable(&self) -> Result<BTreeSet<String>, ImportError> {
+        let queues = self.management.queues(&self.virtual_host).await?;
+        let now = plan::plan(&Definitions { queues, ..Definitions::default() }, &[]);
+        Ok(now.queues.into_iter().filter(|queue| queue.has_messages).map(|queue| queue.name).collect())
     }
 
     async fn list(&mut self) -> Result<(), ImportError> {
@@ -179,6 +197,25 @@ impl Totals {
         self.listed = Some(Instant::now());
         Ok(())
     }
+}
+
+/// Those of the queues that were counted that are neither known to be empty nor deleted, and why each is missed.
+fn missed(
+    counts: Vec<(String, u64)>,
+    totals: &BTreeMap<String, Total>,
+    declared: &BTreeSet<String>,
+) -> Vec<(String, &'static str)> {
+    let mut missed = Vec::new();
+    for (name, counted) in counts {
+        let total = totals.get(&name);
+        // Both, as a total lacks what has just come, and a count what is held.
+        if counted > 0 || total.is_some_and(|total| total.all > 0) {
+            missed.push((name, FILLED));
+        } else if total.is_none() && declared.contains(&name) {
+            missed.push((name, UNCOUNTED));
+        }
+    }
+    missed
 }
 
 #[cfg(test)]
@@ -198,5 +235,20 @@ mod tests {
         assert_eq!(counted(r#""state":"running","members":["a","b"],"online":["a"]"#), None);
         assert_eq!(counted(r#""state":"down""#), None);
         assert_eq!(total(r#"{"state":"running"}"#), None);
+    }
+
+    #[test]
+    fn a_new_queue_that_cannot_be_counted_is_missed_unless_it_was_deleted() {
+        let why = |counted: u64, all: Option<u64>, is_declared: bool| {
+            let name = || "new".to_owned();
+            let totals: BTreeMap<_, _> = all.into_iter().map(|all| (name(), Total { ready: 0, all })).collect();
+            let declared: BTreeSet<_> = is_declared.then(name).into_iter().collect();
+            missed(vec![(name(), counted)], &totals, &declared).pop().map(|(_, why)| why)
+        };
+        assert_eq!(why(0, None, true), Some(UNCOUNTED));
+        assert_eq!(why(0, None, false), None);
+        assert_eq!(why(0, Some(0), true), None);
+        assert_eq!(why(0, Some(2), true), Some(FILLED));
+        assert_eq!(why(2, Some(0), true), Some(FILLED));
     }
 }
