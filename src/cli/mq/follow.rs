@@ -8,7 +8,7 @@ use crate::mq::{
     Ended, PluginError,
     access::Access,
     paint::Paint,
-    status::{bar, concerns, draw, next},
+    status::{bar, concerns, draw, next, not_known},
     view::{Next, View},
     write,
 };
@@ -39,16 +39,21 @@ pub(crate) async fn run(access: &Access, name: &str, out: &mut impl Write, paint
         match &view.next {
             Next::Person(_) => return Ok(Ended::Stalled),
             // Concerns fail no script that follows a rollout: a gap in the archive may be much older than that.
-            // A cluster that is paused moves shards none the less, where a broker is emptied.
-            _ if view.is_settled() && !emptied.is_under_way() => return Ok(Ended::Well),
+            _ if is_over(&view, &emptied) => return Ok(Ended::Well),
             _ => tokio::time::sleep(EVERY).await,
         }
     }
 }
 
+/// A cluster that is paused moves shards none the less, where a broker is emptied; and whether one is, only brokers tell.
+fn is_over(view: &View, emptied: &Emptied) -> bool {
+    let may_be_under_way = view.untold && view.is_formed;
+    view.is_settled() && !emptied.is_under_way() && !may_be_under_way
+}
+
 fn line(view: &View, emptied: &Emptied, paint: Paint) -> String {
     // Those that are left at the end: on the way, most only repeat what goes on.
-    let left = if view.is_settled() { concerns(view, paint) } else { String::new() };
+    let left = if view.is_settled() { [not_known(view, paint), concerns(view, paint)].concat() } else { String::new() };
     format!("{left}{}/{}: {}\n{}", view.namespace, view.name, next(view, paint), emptied.draw())
 }
 
@@ -62,7 +67,7 @@ impl Emptied {
             .brokers
             .iter()
             .filter(|broker| broker.state == NodeState::Draining)
-            .map(|broker| (broker.name.as_str(), broker.replicas))
+            .filter_map(|broker| Some((broker.name.as_str(), broker.replicas?)))
             .collect();
         self.0.retain(|name, _| draining.contains_key(name.as_str()));
         for (name, holds) in draining {
@@ -86,7 +91,7 @@ impl Emptied {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mq::view::tests::catching_up;
+    use crate::mq::view::tests::{catching_up, untold};
 
     fn draining(holds: i32) -> View {
         let mut cluster = catching_up();
@@ -112,6 +117,24 @@ mod tests {
         emptied.see(&draining(12));
         emptied.see(&View::of(&catching_up()));
         assert_eq!(emptied.draw(), "");
+    }
+
+    #[test]
+    fn a_paused_cluster_is_followed_while_no_broker_tells_whether_one_is_emptied() {
+        let paused = |mut cluster: ferrymq_api::MessageQueue| {
+            cluster.spec.paused = true;
+            View::of(&cluster)
+        };
+        let (view, none) = (paused(untold()), Emptied::default());
+        assert!(view.is_settled() && !is_over(&view, &none));
+        assert!(line(&view, &none, Paint::PLAIN).starts_with("shards    not known: "));
+        assert!(is_over(&paused(catching_up()), &none));
+
+        // None will ever tell of these.
+        let (mut unformed, mut stopped) = (untold(), untold());
+        unformed.status.as_mut().unwrap().formation = None;
+        stopped.status.as_mut().unwrap().nodes.clear();
+        assert!(is_over(&paused(unformed), &none) && is_over(&paused(stopped), &none));
     }
 
     #[test]

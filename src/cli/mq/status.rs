@@ -23,12 +23,22 @@ pub(crate) fn draw(view: &View, paint: Paint) -> String {
     if let Some(shards) = &view.shards {
         text.push_str(&format!("shards    {}\n", of_shards(shards, paint)));
     }
+    text.push_str(&not_known(view, paint));
     if let Some(plan) = &view.plan {
         text.push_str(&format!("restarts  {}\n", plan.restarts.join(", ")));
     }
     text.push_str(&concerns(view, paint));
     text.push_str(&format!("next      {}\n", next(view, paint)));
     text
+}
+
+/// The line that stands for the shards where nobody tells of them.
+pub(crate) fn not_known(view: &View, paint: Paint) -> String {
+    if !view.untold {
+        return String::new();
+    }
+    let why = "no broker tells the operator how they are, or whether a broker is being emptied";
+    format!("shards    {}: {why}\n", paint.warned("not known"))
 }
 
 /// What is not as it should be, a line each.
@@ -57,7 +67,7 @@ fn brokers(view: &View, paint: Paint) -> String {
     for broker in &view.brokers {
         zones.entry(broker.zone.as_deref().unwrap_or_default()).or_default().push(broker);
     }
-    let most = view.brokers.iter().map(|broker| broker.replicas).max().unwrap_or_default();
+    let most = view.brokers.iter().filter_map(|broker| broker.replicas).max().unwrap_or_default();
     let scale = (most + MOST_BOXES - 1) / MOST_BOXES;
     let widest = view.brokers.iter().map(|broker| broker.name.chars().count()).max().unwrap_or_default();
     let mut text = String::new();
@@ -67,7 +77,10 @@ fn brokers(view: &View, paint: Paint) -> String {
             let state = state(broker.state, paint);
             let boxes = boxes(broker, scale.max(1));
             let disk = broker.disk_used_percent.map(|percent| format!(", disk {percent} %")).unwrap_or_default();
-            let held = format!("leads {} of {}{disk}", broker.leaders, broker.replicas);
+            let held = match broker.leaders.zip(broker.replicas) {
+                Some((leaders, replicas)) => format!("leads {leaders} of {replicas}{disk}"),
+                None => format!("shards not known{disk}"),
+            };
             text.push_str(format!("  {:widest$}  {state}  {boxes}  {held}", broker.name).trim_end());
             text.push('\n');
         }
@@ -92,8 +105,8 @@ fn state(state: NodeState, paint: Paint) -> String {
 
 fn boxes(broker: &BrokerView, scale: i32) -> String {
     let count = |shards: i32| usize::try_from((shards.max(0) + scale - 1) / scale).unwrap_or_default();
-    let held = count(broker.replicas);
-    let leads = count(broker.leaders).min(held);
+    let held = count(broker.replicas.unwrap_or_default());
+    let leads = count(broker.leaders.unwrap_or_default()).min(held);
     format!("{}{}", "■".repeat(leads), "□".repeat(held - leads))
 }
 
@@ -143,7 +156,7 @@ fn grouped(number: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mq::view::tests::catching_up;
+    use crate::mq::view::tests::{catching_up, untold};
 
     #[test]
     fn a_cluster_is_drawn_by_zones_with_what_each_broker_holds() {
@@ -162,6 +175,14 @@ not good  Ready=False ReplicasBehind: all 3 brokers serve; 4 of 13 shards miss m
 next      all 3 brokers serve; 4 of 13 shards miss mirrors: broker 1 catches up
 ";
         assert_eq!(drawn, expected);
+    }
+
+    #[test]
+    fn what_no_broker_tells_is_not_known_and_what_was_counted_last_is_left_out() {
+        let drawn = draw(&View::of(&untold()), Paint::PLAIN);
+        assert!(drawn.starts_with("shop/orders: 3 of 3 brokers serve, version 0.1.0\n"), "{drawn}");
+        assert_eq!(drawn.matches("  shards not known\n").count(), 3, "{drawn}");
+        assert!(drawn.contains("\nshards    not known: no broker tells") && !drawn.contains("healthy"), "{drawn}");
     }
 
     #[test]

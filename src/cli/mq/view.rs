@@ -17,6 +17,11 @@ pub(crate) struct View {
     /// Brokers that serve.
     pub(crate) serving: i32,
     pub(crate) version: Option<String>,
+    /// No broker tells the operator how the shards are: what is counted is left out, and none is known to be emptied.
+    pub(crate) untold: bool,
+    /// Its brokers have become a cluster, and so may hold shards.
+    #[serde(skip)]
+    pub(crate) is_formed: bool,
     pub(crate) messages: Option<i64>,
     pub(crate) queues: Option<i64>,
     pub(crate) brokers: Vec<BrokerView>,
@@ -36,10 +41,10 @@ pub(crate) struct BrokerView {
     pub(crate) name: String,
     pub(crate) zone: Option<String>,
     pub(crate) state: NodeState,
-    /// Shards that it leads.
-    pub(crate) leaders: i32,
-    /// Shards that it holds.
-    pub(crate) replicas: i32,
+    /// Shards that it leads. None where it is not known: people stop a broker that looks empty.
+    pub(crate) leaders: Option<i32>,
+    /// Shards that it holds, likewise.
+    pub(crate) replicas: Option<i32>,
     /// How full its disk is, of a hundred.
     pub(crate) disk_used_percent: Option<i32>,
 }
@@ -78,12 +83,16 @@ impl View {
         }
         let cluster = &cluster;
         let status = cluster.status.clone().unwrap_or_default();
+        // The status keeps the sums that were counted last, but nothing of each broker. Where others have their counts, one
+        // without does not belong to the cluster, and holds nothing of it.
+        let untold = !status.nodes.is_empty() && status.nodes.iter().all(|node| node.replicas.is_none());
+        let told = |count: Option<i32>| (!untold).then_some(count.unwrap_or_default());
         let brokers = status.nodes.into_iter().map(|node| BrokerView {
             name: node.name,
             zone: node.zone,
             state: node.state,
-            leaders: node.leaders.unwrap_or_default(),
-            replicas: node.replicas.unwrap_or_default(),
+            leaders: told(node.leaders),
+            replicas: told(node.replicas),
             disk_used_percent: node.disk_used_percent,
         });
         Self {
@@ -92,10 +101,12 @@ impl View {
             wanted: cluster.spec.replicas,
             serving: status.ready_replicas,
             version: status.version,
-            messages: status.messages,
-            queues: status.queues,
+            untold,
+            is_formed: status.formation.is_some_and(|formation| formation.complete),
+            messages: status.messages.filter(|_| !untold),
+            queues: status.queues.filter(|_| !untold),
             brokers: brokers.collect(),
-            shards: status.shards,
+            shards: status.shards.filter(|_| !untold),
             plan: status.plan,
             concerns: concerns(cluster),
             next: next(cluster),
@@ -184,6 +195,27 @@ pub(crate) mod tests {
             },
         }))
         .unwrap()
+    }
+
+    /// The same, once no broker tells the operator how the shards are.
+    pub(crate) fn untold() -> MessageQueue {
+        let mut cluster = catching_up();
+        let status = cluster.status.as_mut().unwrap();
+        let formation = json!({"clusterId": "c-1", "time": "2026-01-01T00:00:00Z", "complete": true});
+        status.formation = Some(serde_json::from_value(formation).unwrap());
+        for node in &mut status.nodes {
+            (node.leaders, node.replicas) = (None, None);
+        }
+        cluster
+    }
+
+    #[test]
+    fn a_broker_of_which_the_others_do_not_know_holds_nothing() {
+        let mut cluster = catching_up();
+        let node = &mut cluster.status.as_mut().unwrap().nodes[2];
+        (node.leaders, node.replicas) = (None, None);
+        let view = View::of(&cluster);
+        assert_eq!((view.untold, view.brokers[2].replicas, view.queues), (false, Some(0), Some(7)));
     }
 
     #[test]
