@@ -283,6 +283,7 @@ impl Inner {
             let cut = |cut: ShardCut| self.back_up_shard(cut.group, backup, BackupStep::Cut, Some(cut), got_on);
             cuts.extend(try_join_all(wave.into_iter().map(cut)).await?);
         }
+        // The catalogue is asked only to have its cut archived: a backup has nothing of it behind that.
         let end = |(cut, _): (ShardCut, u64)| {
             let step = BackupStep::End { base: cut.base.clone() };
             self.back_up_shard(cut.group, backup, step, Some(cut), got_on)
