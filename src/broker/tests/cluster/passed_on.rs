@@ -5,7 +5,7 @@ use ferrymq_broker::RestoreTarget;
 
 use super::*;
 use crate::{
-    backups::{archive_in, archiving, back_up, content, restored, restoring, with_queues},
+    backups::{archive_in, archiving, back_up, block_bases, content, restored, restoring, with_queues},
     restores::missing_in,
 };
 
@@ -27,10 +27,8 @@ async fn a_backup_has_a_message_that_is_passed_on_between_the_bases_of_two_shard
     in_time(async {
         let directory = TempDir::new().unwrap();
         let archive = archive_in(directory.path());
-        // No base of the shard of a can be written while this is no folder.
-        let in_the_way = directory.path().join("shop/orders/1/shards/0000000001/base");
-        std::fs::create_dir_all(in_the_way.parent().unwrap()).unwrap();
-        std::fs::write(&in_the_way, "").unwrap();
+        // The shard of a.
+        let in_the_way = block_bases(directory.path(), 1);
         let cluster = archiving(3, &archive).await;
         let mut client = with_queues(&cluster).await;
         client.publish("a", "first").await;
