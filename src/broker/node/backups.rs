@@ -419,8 +419,58 @@ fn view_of(backup: &Backup) -> BackupView {
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Base, Destination, Place};
+    use ferrymq_testkit::SimulatedDisk;
 
     use super::*;
+    use crate::{
+        archiving::{ArchiveOpener, Archiving},
+        identity::Membership,
+        node::{
+            Settings,
+            fixture::{catalogue_of, lead_catalogue, node_with, settings},
+        },
+    };
+
+    /// The cut may not be archived then; and to ask again does not help, as a leader remembers its answer.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_backup_is_given_up_that_gets_an_end_before_its_cut() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
+        let archiving = Some(Archiving {
+            archive: ArchiveOpener::new(move || Ok(archive.clone())),
+            cluster: "orders".to_owned(),
+            most_held_bytes: u64::MAX,
+            most_bytes_a_second: None,
+        });
+        let node = node_with(Settings { archiving, ..settings(&SimulatedDisk::new(1)) }).await;
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        catalogue_of(&node).await;
+        let (group, archiver) = (lead_catalogue(&node).await, node.archiver.clone().unwrap());
+        let archives = async {
+            loop {
+                archiver.step(&group).await;
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let got_on = Mutex::new(Instant::now());
+        let backs_up = async {
+            let based = node.back_up_shard(CATALOGUE_GROUP, "nightly", BackupStep::Base, None, &got_on).await;
+            let (cut, _) = based.ok().unwrap();
+            let end = BackupStep::End { base: cut.base.clone() };
+            let ended = node.back_up_shard(CATALOGUE_GROUP, "nightly", end.clone(), Some(cut.clone()), &got_on).await;
+            assert!(ended.is_ok(), "an end may be at the cut");
+            // As a later leader gives it.
+            let later = ShardCut { upto: group.applied() + 1, ..cut };
+            node.back_up_shard(CATALOGUE_GROUP, "nightly", end, Some(later), &got_on).await
+        };
+        let ended = tokio::select! {
+            () = archives => panic!("it goes on"),
+            ended = timeout(Duration::from_secs(30), backs_up) => ended.unwrap(),
+        };
+        assert!(matches!(ended, Err(NotMade::BrokeOff(why)) if why.contains("an end before its cut")));
+        group.stop().await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn that_a_base_is_gone_is_seen_also_after_a_moment_without_the_archive() {
