@@ -3,18 +3,24 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use ferrymq_archive::ShardCut;
 use ferrymq_replication::{Group, Machine, task};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::Instant,
+};
 
 use super::{Archiver, ArchivingError, cut::cut_now};
 use crate::catalogue::CATALOGUE_GROUP;
 
 /// Jobs that are remembered.
 const MOST_JOBS: usize = 4096;
+/// How long a job is wanted after it was asked for. Who makes a backup asks several times a second, and waits five for an answer.
+const WANTED_FOR: Duration = Duration::from_secs(15);
 
 /// What a backup wants of a shard. No shard is asked for one before all have done the one before:
 /// docs/decisions/0055-what-is-passed-on-during-a-backup.md.
@@ -66,11 +72,18 @@ impl ShardBackup {
 }
 
 /// One, as it is now.
-type Job = Arc<Mutex<ShardBackup>>;
+struct Job {
+    state: ShardBackup,
+    /// When it was asked for last.
+    asked_at: Instant,
+}
 
-/// What this node makes, or made, for backups: by backup, shard and step.
+/// Backup, shard and step.
+type Key = (String, u32, BackupStep);
+
+/// What this node makes, or made, for backups.
 pub(crate) struct Jobs {
-    known: Mutex<BTreeMap<(String, u32, BackupStep), Job>>,
+    known: Mutex<BTreeMap<Key, Arc<Mutex<Job>>>>,
     /// One at a time: clients are served meanwhile.
     pub(super) turn: Arc<Semaphore>,
     /// The same for cuts. They wait for no base: what is published meanwhile is restored as if none of it was settled.
@@ -105,7 +118,8 @@ impl Jobs {
         let key = (backup.to_owned(), group.id(), step.clone());
         let mut known = lock(&self.known);
         if let Some(job) = known.get(&key) {
-            let now = lock(job).clone();
+            lock(job).asked_at = Instant::now();
+            let now = lock(job).state.clone();
             return match now {
                 ShardBackup::Running { .. } => ShardBackup::Running { progress: archiver.progress() },
                 ShardBackup::Failed { .. } => {
@@ -119,7 +133,7 @@ impl Jobs {
             known.pop_first();
         }
         let begun = ShardBackup::Running { progress: 0 };
-        let job = Arc::new(Mutex::new(begun.clone()));
+        let job = Arc::new(Mutex::new(Job { state: begun.clone(), asked_at: Instant::now() }));
         known.insert(key, job.clone());
         drop(known);
         let (group, archiver) = (group.clone(), archiver.clone());
@@ -127,7 +141,7 @@ impl Jobs {
         task::spawn(async move {
             let made = match step {
                 BackupStep::Base => {
-                    let Ok(_turn) = turn.acquire().await else { return };
+                    let Some(_turn) = turn_of(&job, &turn).await else { return };
                     let made = archiver.base_for_backup(&group, |_| archiver.gets_on()).await;
                     made.map(|(base, upto, digest)| ShardBackup::Done {
                         upto,
@@ -137,7 +151,7 @@ impl Jobs {
                     })
                 }
                 BackupStep::Cut => {
-                    let Ok(_turn) = cuts.acquire().await else { return };
+                    let Some(_turn) = turn_of(&job, &cuts).await else { return };
                     cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
                 }
                 BackupStep::End { base } => match archiver.end_for_backup(&group, &base).await {
@@ -145,10 +159,22 @@ impl Jobs {
                     ended => ended.map(|last| ShardBackup::Ended { last }),
                 },
             };
-            *lock(&job) = made.unwrap_or_else(|error| ShardBackup::Failed { reason: error.to_string() });
+            lock(&job).state = made.unwrap_or_else(|error| ShardBackup::Failed { reason: error.to_string() });
         });
         begun
     }
+}
+
+/// Waits for the turn of a job, and gives the job up where nobody asks for it any more by then: no leader is told that a backup was
+/// given up or removed. Who does ask again has it begun anew.
+async fn turn_of<'a>(job: &Mutex<Job>, turns: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
+    let turn = turns.acquire().await.ok()?;
+    let mut job = lock(job);
+    if job.asked_at.elapsed() < WANTED_FOR {
+        return Some(turn);
+    }
+    job.state = ShardBackup::Failed { reason: "its leader was not asked for it while it waited".to_owned() };
+    None
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,0 +1,28 @@
+//! Bases of backups wait for their turns.
+
+use super::*;
+use crate::archiving::ShardBackup;
+
+/// Nobody leads the group, which a job finds as soon as it begins. One thread, as the clock is put ahead.
+#[tokio::test]
+async fn no_base_is_begun_for_a_backup_that_nobody_asks_for_any_more() {
+    let directory = TempDir::new().unwrap();
+    let group = empty_group(&directory).await;
+    let (archiver, jobs) = (Arc::new(archive_in(&directory).1), Jobs::default());
+    let ask = |backup: &str| jobs.ask(backup, BackupStep::Base, &group, &archiver);
+    let another = jobs.turn.acquire().await.unwrap();
+    ask("given-up");
+    ask("wanted");
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(60)).await;
+    tokio::time::resume();
+    ask("wanted");
+    drop(another);
+    // This one is behind both.
+    drop(timeout(Duration::from_secs(30), jobs.turn.acquire()).await.unwrap().unwrap());
+    assert_eq!(ask("wanted"), ShardBackup::Failed { reason: ArchivingError::NotLeader(7).to_string() });
+    let not_begun = ask("given-up");
+    assert!(matches!(&not_begun, ShardBackup::Failed { reason } if reason.contains("not asked")), "{not_begun:?}");
+    assert_eq!(ask("given-up"), ShardBackup::Running { progress: 0 }, "who asks again has it begun anew");
+    group.stop().await;
+}
