@@ -16,6 +16,7 @@ use crate::{
     machine::Machine,
     network,
     snapshot::FULL_RETRY,
+    task,
     types::{Snapshot, SnapshotMeta, Types, Vote},
 };
 
@@ -145,11 +146,16 @@ impl<M: Machine> Group<M> {
         }
         let whole = self.incoming().add(&file, &part, last)?;
         let Some(snapshot) = whole else { return Ok(None) };
-        let installed = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
-        let answer = installed.map_err(|error| error.to_string())?.vote;
-        let snapshot = self.snapshot.clone();
-        blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())?;
-        Ok(Some(answer))
+        let (raft, snapshot_file) = (self.raft.clone(), self.snapshot.clone());
+        // A task of its own: the state is installed also where the link ends meanwhile, and nobody waits here any more.
+        let installing = task::spawn(async move {
+            let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+            let answer = installed.map(|answer| answer.vote).map_err(|error| error.to_string());
+            // The name may be that of the next state by now, which loses nothing: its file is open, and goes once it is closed.
+            let removed = blocking(move || snapshot_file.remove_incoming()).await;
+            answer.and_then(|answer| removed.map(|()| answer).map_err(|error| error.to_string()))
+        });
+        installing.await.map_err(|error| error.to_string())?.map(Some)
     }
 
     /// Forgets all that has come in of snapshots, of a replica that has nothing else.
