@@ -82,5 +82,5 @@ pub use segment::Visit;
 pub use statistics::{SYNC_BOUNDS, Statistics, Syncs};
 pub use system_disk::SystemDisk;
 pub use turns::Turns;
-pub use verify::{IndexReport, Report, SegmentReport, TornTail, verify};
+pub use verify::{IndexReport, Report, SegmentReport, TornTail, verify, verify_and_tell};
 pub use waits::DiskWait;

@@ -68,6 +68,20 @@ pub struct TornTail {
 /// [`OpenError::Locked`] where the journal is in use, [`OpenError::Disk`] where the directory cannot be read. Everything
 /// else is in the report.
 pub fn verify(disk: &dyn Disk, directory: &Path) -> Result<Report, OpenError> {
+    verify_and_tell(disk, directory, &mut |_| ())
+}
+
+/// The same, and tells of each valid record in the order written. Where no segment is damaged or missing, these are the
+/// records that opening tells of.
+///
+/// # Errors
+///
+/// As [`fn@verify`].
+pub fn verify_and_tell(
+    disk: &dyn Disk,
+    directory: &Path,
+    tell: &mut dyn FnMut(RecordHead<'_>),
+) -> Result<Report, OpenError> {
     let listing = Listing::read(disk, directory)?;
     let _lock = journal::lock(disk, directory)?;
     let mut report = Report { segments: Vec::new(), indexes: Vec::new(), problems: Vec::new(), torn_tail: None };
@@ -85,7 +99,7 @@ pub fn verify(disk: &dyn Disk, directory: &Path) -> Result<Report, OpenError> {
     let last = listing.segments.last();
     for file in &files {
         let next = files.iter().find(|next| next.number.checked_sub(1) == Some(file.number));
-        verifier.look_at(file, next.map(|next| next.previous_end), last == Some(&file.number), &mut report);
+        verifier.look_at(file, next.map(|next| next.previous_end), last == Some(&file.number), tell, &mut report);
     }
     Ok(report)
 }
@@ -97,13 +111,21 @@ struct Verifier<'a> {
 
 impl Verifier<'_> {
     /// Where the segment after it cannot be read, nothing says where this one ends.
-    fn look_at(&self, file: &SegmentFile, end: Option<u64>, is_last: bool, report: &mut Report) {
+    fn look_at(
+        &self,
+        file: &SegmentFile,
+        end: Option<u64>,
+        is_last: bool,
+        tell: &mut dyn FnMut(RecordHead<'_>),
+        report: &mut Report,
+    ) {
         let mut seen = Contents::NOTHING;
         let mut builder = Builder::new();
         let visit = &mut |head: RecordHead<'_>| {
             seen.records += 1;
             seen.end = head.position.end();
             builder.push(&head);
+            tell(head);
             Ok(())
         };
         let contents = match end {

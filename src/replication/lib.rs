@@ -27,7 +27,7 @@
 //! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |
 //! | `page_file.rs` | pages of long tables that nobody looks at, on the disk for as long as the process runs |
 //! | `damage.rs` | [`Damage`]: what the disk no longer has as it was written, and who is told |
-//! | `verify.rs` | [`verify_snapshots`]: looks at snapshots offline |
+//! | `verify.rs` | [`verify_snapshots`]: looks at snapshots offline, and whether they reach their [`Logs`] |
 //! | `network.rs` | [`Transport`], and the messages between replicas |
 //! | `election.rs`, `runtime.rs` | the time that an election is left on slow disks; openraft's runtime, which allows for that |
 //! | `majority.rs` | how many are a majority |
@@ -89,4 +89,4 @@ pub use snapshot::SnapshotError;
 pub use state::{State, StateReader, in_memory};
 pub use store::{OpenError, Store, remove_left_behind};
 pub use types::{GroupId, NodeId};
-pub use verify::{SnapshotReport, verify_snapshots};
+pub use verify::{Logs, SnapshotReport, verify_snapshots};

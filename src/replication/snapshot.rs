@@ -376,6 +376,7 @@ mod tests {
     use crate::{
         store::Store,
         types::{StoredMembership, log_id},
+        verify::{Logs, verify_snapshots},
     };
 
     /// A state for which there is no room, by what the disk says then.
@@ -472,7 +473,13 @@ mod tests {
         let open_with = |last_log_id: Option<LogId>| {
             let meta = SnapshotMeta { last_log_id, last_membership: StoredMembership::default() };
             write(&disk, &path, &meta, &Bytes::from_static(b"state")).unwrap();
-            open().map(|store| store.close())
+            let mut logs = Logs::default();
+            ferrymq_journal::verify_and_tell(&disk, Path::new("/data/journal"), &mut |head| logs.take(&head)).unwrap();
+            let reports = verify_snapshots(&disk, Path::new("/data/snapshots"), logs).unwrap();
+            let seen = reports[0].problem.as_ref().map(ToString::to_string);
+            let opened = open().map(|store| store.close());
+            assert_eq!(seen, opened.as_ref().err().map(ToString::to_string), "looking finds what a start does");
+            opened
         };
         open_with(Some(log_id(2, 10))).unwrap();
         open_with(Some(log_id(2, 9))).unwrap();

@@ -468,8 +468,7 @@ fn remove_forgotten(disk: &dyn Disk, directory: &Path, groups: &HashMap<GroupId,
     Ok(())
 }
 
-/// All snapshots, every byte of them checked, and the bytes of their files. None is missing that a log follows, or ends before
-/// that begins: a log is purged only as far as a snapshot goes that is on the disk, and no earlier one takes the place of that.
+/// All snapshots, every byte of them checked, and the bytes of their files. Each log has the one that it follows.
 fn whole_snapshots(
     disk: &dyn Disk,
     directory: &Path,
@@ -482,13 +481,21 @@ fn whole_snapshots(
         let read = snapshot::read(disk, &directory.join(snapshot::name_of(group)))?;
         whole.extend(read.map(|read| (group, read)));
     }
-    // By indexes alone: the term of what was purged may be a guess.
-    for (group, purged) in groups.iter().filter_map(|(group, log)| Some((*group, log.purged()?.index))) {
-        let path = directory.join(snapshot::name_of(group));
-        let Some((found, _)) = whole.get(&group) else { return Err(SnapshotError::Missing { path }.into()) };
-        if found.meta.last_log_id.is_none_or(|last| last.index < purged) {
-            return Err(SnapshotError::Stale { path, purged }.into());
-        }
+    for (group, log) in groups {
+        let found = whole.get(group).map(|(found, _)| found);
+        reaches_log(&directory.join(snapshot::name_of(*group)), found, log)?;
     }
     Ok(whole)
+}
+
+/// That the snapshot which was `found` at this path, or none, is not missing where a log follows it, and does not end before that
+/// begins: a log is purged only as far as a snapshot goes that is on the disk, and no earlier one takes the place of that.
+pub(crate) fn reaches_log(path: &Path, found: Option<&Snapshot>, log: &LogIndex) -> Result<(), SnapshotError> {
+    // By indexes alone: the term of what was purged may be a guess.
+    let Some(purged) = log.purged().map(|id| id.index) else { return Ok(()) };
+    let Some(found) = found else { return Err(SnapshotError::Missing { path: path.to_owned() }) };
+    if found.meta.last_log_id.is_none_or(|last| last.index < purged) {
+        return Err(SnapshotError::Stale { path: path.to_owned(), purged });
+    }
+    Ok(())
 }

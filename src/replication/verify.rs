@@ -1,44 +1,85 @@
 //! Looks at the snapshots of a node, and changes nothing.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
 };
 
-use ferrymq_journal::Disk;
+use ferrymq_journal::{Disk, RecordHead};
 
-use crate::snapshot::{self, SnapshotError};
+use crate::{
+    log_index::LogIndex,
+    snapshot::{self, SnapshotError},
+    store::reaches_log,
+    types::GroupId,
+};
 
-/// What was found in one snapshot.
+/// What was found of one snapshot.
 #[derive(Debug)]
 pub struct SnapshotReport {
     /// Its file.
     pub path: PathBuf,
-    /// Bytes of the file.
-    pub bytes: u64,
+    /// Bytes of the file; none where it is missing.
+    pub bytes: Option<u64>,
     /// What is wrong with it.
     pub problem: Option<SnapshotError>,
 }
 
-/// Reads all snapshots in a directory, one at a time, and checks every byte of them.
+/// Where the log of each group begins, worked out from a journal's records as a start does it. By default there are no logs.
+#[derive(Default)]
+pub struct Logs {
+    /// None for a log with a record that is not understood: nobody knows where that begins.
+    groups: BTreeMap<GroupId, Option<LogIndex>>,
+}
+
+impl Logs {
+    /// Takes the next record of the journal.
+    pub fn take(&mut self, head: &RecordHead<'_>) {
+        let Ok(group) = GroupId::try_from(head.stream) else { return };
+        let known = self.groups.entry(group).or_insert_with(|| Some(LogIndex::default()));
+        let Some(log) = known.as_mut() else { return };
+        if log.recover(head).is_err() {
+            *known = None;
+            return;
+        }
+        // Where purged entries lie says nothing of that, and does not fit into memory.
+        log.sweep(|_| false, |_| ());
+        log.release_forgotten(|_| ());
+    }
+}
+
+/// Reads all snapshots in a directory, one at a time, and checks every byte of them; and that each of these logs has the one that
+/// it follows. A directory that is not there has none.
 ///
 /// # Errors
 ///
 /// The directory or a file cannot be read. Everything else is in the reports.
-pub fn verify_snapshots(disk: &dyn Disk, directory: &Path) -> io::Result<Vec<SnapshotReport>> {
-    let mut names = disk.list(directory)?;
-    names.retain(|name| snapshot::group_of(name).is_some());
-    names.sort_unstable();
+pub fn verify_snapshots(disk: &dyn Disk, directory: &Path, mut logs: Logs) -> io::Result<Vec<SnapshotReport>> {
+    let names = match disk.list(directory) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Vec::new(),
+        names => names?,
+    };
+    let listed: BTreeSet<GroupId> = names.iter().filter_map(|name| snapshot::group_of(name)).collect();
+    let groups: BTreeSet<GroupId> = listed.iter().chain(logs.groups.keys()).copied().collect();
     let mut reports = Vec::with_capacity(names.len());
-    for name in names {
-        let path = directory.join(name);
-        let bytes = disk.open(&path)?.length()?;
-        let problem = match snapshot::read(disk, &path) {
-            Ok(_) => None,
+    for group in groups {
+        let path = directory.join(snapshot::name_of(group));
+        let mut log = logs.groups.remove(&group).flatten().unwrap_or_default();
+        log.settle();
+        let (bytes, read) = if listed.contains(&group) {
+            (Some(disk.open(&path)?.length()?), snapshot::read(disk, &path))
+        } else {
+            (None, Ok(None))
+        };
+        let problem = match read {
+            Ok(found) => reaches_log(&path, found.as_ref().map(|(found, _)| found), &log).err(),
             Err(SnapshotError::Read { source, .. }) => return Err(source),
             Err(problem) => Some(problem),
         };
-        reports.push(SnapshotReport { path, bytes, problem });
+        if bytes.is_some() || problem.is_some() {
+            reports.push(SnapshotReport { path, bytes, problem });
+        }
     }
     Ok(reports)
 }

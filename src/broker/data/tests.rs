@@ -191,6 +191,37 @@ fn looking_tells_an_index_that_a_start_mends_from_what_is_lost() {
 }
 
 #[test]
+fn looking_finds_that_a_snapshot_is_missing_as_a_start_does() {
+    // The mark of a purge, and an entry without those before it.
+    for kind in [4, 1] {
+        let disk = SimulatedDisk::new(1);
+        node(&disk, 1);
+        let whole: Arc<dyn Disk> = Arc::new(disk.clone());
+        let path = Path::new(DIRECTORY).join("journal");
+        let journal = Journal::open(whole.clone(), &path, OPTIONS, &mut |_| Ok(())).unwrap();
+        let record = JournalRecord { stream: 7, kind, sequence: 9, payload: vec![0; 9].into() };
+        let (done, outcome) = mpsc::channel();
+        journal.append(vec![record], move |result| done.send(result).unwrap()).unwrap();
+        outcome.recv().unwrap().unwrap();
+        journal.close();
+        let only_problem = || {
+            let mut problems = verify(&whole, Path::new(DIRECTORY)).unwrap().problems;
+            assert_eq!(problems.len(), 1, "{kind}: {problems:?}");
+            problems.remove(0)
+        };
+
+        assert!(disk.flip_bit(&segment(1), 100, 1));
+        assert_eq!(only_problem().path, segment(1), "a damaged journal does not say where logs begin");
+        assert!(disk.flip_bit(&segment(1), 100, 1));
+
+        let seen = only_problem();
+        assert_eq!((seen.path, seen.mended_by_start), (PathBuf::from("/data/snapshots/7.snapshot"), false));
+        let refused = open(&settings(&disk)).map(|_| ()).unwrap_err();
+        assert!(matches!(&refused, StartError::Damaged { problem, .. } if *problem == seen.problem), "{refused}");
+    }
+}
+
+#[test]
 fn damage_that_was_found_while_running_decides_at_the_next_start() {
     let noted = |disk: &SimulatedDisk| {
         let damage = ferrymq_replication::Damage { path: segment(1), offset: 64, problem: "damaged".into() };

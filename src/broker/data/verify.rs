@@ -6,8 +6,8 @@ use std::{
     sync::Arc,
 };
 
-use ferrymq_journal::{Disk, OpenError};
-use ferrymq_replication::verify_snapshots;
+use ferrymq_journal::{Disk, OpenError, RecordHead};
+use ferrymq_replication::{Logs, verify_snapshots};
 
 use super::set_aside::Directory;
 use crate::{
@@ -90,26 +90,36 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path) -> Result<DataReport, VerifyErr
     let has_journal = has_journal.map_err(|source| VerifyError::Disk { path: directory.journal(), source })?;
     let mut report = DataReport::default();
     if !has_identity && !has_journal {
-        report.journal(&**disk, path)?;
+        report.journal(&**disk, path, &mut |_| ())?;
         if report.files.is_empty() && report.problems.is_empty() {
             return Err(VerifyError::NotData { directory: path.to_owned() });
         }
         return Ok(report);
     }
+    let mut logs = Logs::default();
     if has_journal {
-        report.journal(&**disk, &directory.journal())?;
+        report.journal(&**disk, &directory.journal(), &mut |head| logs.take(&head))?;
     } else {
         let path = directory.journal();
         report.problem(path.clone(), 0, StartError::NoJournal { path }.to_string());
     }
-    report.snapshots(&**disk, &directory.snapshots())?;
+    if report.problems.iter().any(|problem| !problem.mended_by_start) {
+        // Entries that were lost would be taken for purged, and whole snapshots for too old.
+        logs = Logs::default();
+    }
+    report.snapshots(&**disk, &directory.snapshots(), logs)?;
     report.identity(&file, &directory.snapshots())?;
     Ok(report)
 }
 
 impl DataReport {
-    fn journal(&mut self, disk: &dyn Disk, directory: &Path) -> Result<(), VerifyError> {
-        let found = ferrymq_journal::verify(disk, directory).map_err(|error| match error {
+    fn journal(
+        &mut self,
+        disk: &dyn Disk,
+        directory: &Path,
+        tell: &mut dyn FnMut(RecordHead<'_>),
+    ) -> Result<(), VerifyError> {
+        let found = ferrymq_journal::verify_and_tell(disk, directory, tell).map_err(|error| match error {
             OpenError::Locked { directory } => VerifyError::InUse { directory },
             OpenError::Disk { path, source, .. } => VerifyError::Disk { path, source },
             other => VerifyError::Disk { path: directory.to_owned(), source: io::Error::other(other) },
@@ -147,16 +157,15 @@ impl DataReport {
         Ok(())
     }
 
-    fn snapshots(&mut self, disk: &dyn Disk, directory: &Path) -> Result<(), VerifyError> {
-        if !exists(disk, directory)? {
-            return Ok(());
-        }
+    fn snapshots(&mut self, disk: &dyn Disk, directory: &Path, logs: Logs) -> Result<(), VerifyError> {
         let failed = |source| VerifyError::Disk { path: directory.to_owned(), source };
-        for snapshot in verify_snapshots(disk, directory).map_err(failed)? {
+        for snapshot in verify_snapshots(disk, directory, logs).map_err(failed)? {
             if let Some(problem) = snapshot.problem {
                 self.problem(snapshot.path.clone(), 0, problem.to_string());
             }
-            self.files.push(FileReport { path: snapshot.path, records: None, bytes: snapshot.bytes });
+            if let Some(bytes) = snapshot.bytes {
+                self.files.push(FileReport { path: snapshot.path, records: None, bytes });
+            }
         }
         Ok(())
     }
@@ -180,14 +189,5 @@ impl DataReport {
 
     fn problem(&mut self, path: PathBuf, offset: u64, problem: String) {
         self.problems.push(DataProblem { path, offset, problem, mended_by_start: false });
-    }
-}
-
-/// The directory is there.
-fn exists(disk: &dyn Disk, directory: &Path) -> Result<bool, VerifyError> {
-    match disk.list(directory) {
-        Ok(_) => Ok(true),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(false),
-        Err(source) => Err(VerifyError::Disk { path: directory.to_owned(), source }),
     }
 }
