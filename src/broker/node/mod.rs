@@ -27,6 +27,7 @@
 //! | `level.rs` | what may be written and said while brokers of two versions run |
 //! | `placement.rs` | emptying a node, and letting go of shards |
 //! | `upkeep.rs` | what is put right again and again: links, replicas, members, leaders |
+//! | `shard_queues.rs` | the queues that upkeep makes, deletes and clears in the shards that this node leads |
 //! | `reconfigure.rs` | the members of the groups that this node leads |
 //! | `lost.rs` | shards of which nothing is left, or too little |
 //! | `inherit.rs` | a shard in the place of one of which too little is left, made of that |
@@ -90,6 +91,7 @@ mod requests;
 mod restore;
 mod scrubbing;
 mod search;
+mod shard_queues;
 mod start;
 mod statistics;
 mod succession;

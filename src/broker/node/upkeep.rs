@@ -8,12 +8,11 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_queue::QueueId;
 use ferrymq_replication::{Group, NodeId};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Inner, currency::Currency, inner::OpenCatalogue, succession::Succession};
+use super::{Inner, currency::Currency, inner::OpenCatalogue, shard_queues::UnderWay, succession::Succession};
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, ShardRecord},
     identity::Membership,
@@ -23,8 +22,6 @@ use crate::{
 
 const OFTEN: Duration = Duration::from_millis(250);
 const SOMETIMES: Duration = Duration::from_secs(5);
-/// Queues that are gone are remembered one by one up to so many a shard.
-const GONE_REMEMBERED: usize = 1000;
 /// The longest time after which a replica is tried again that could not be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
@@ -178,7 +175,7 @@ impl Inner {
         let mut seldom = Instant::now();
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
-        let mut succession = Succession::default();
+        let (mut succession, mut matching) = (Succession::default(), UnderWay::default());
         while !self.is_stopping() {
             tokio::select! {
                 biased;
@@ -204,7 +201,7 @@ impl Inner {
                 self.let_go_of_lost_shards().await;
                 // From here on: who is lost is told by two looks, which must be so far apart however long the disk took.
                 seldom = Instant::now();
-                self.match_queues();
+                self.match_queues(&mut matching);
                 let lost = self.lost_nodes(&mut away).await;
                 self.find_left(&lost);
                 self.replace_lost_shards(&mut of_nobody).await;
@@ -222,8 +219,9 @@ impl Inner {
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut trimmed, mut trimming, mut has_more_to_trim) = (Instant::now(), BTreeMap::new(), false);
+        let mut clearing = UnderWay::default();
         while !self.is_stopping() && !self.is_outgrown() {
-            self.clear_shards();
+            self.clear_shards(&mut clearing);
             if has_more_to_trim || trimmed.elapsed() >= SOMETIMES {
                 trimmed = Instant::now();
                 has_more_to_trim = self.trim_logs(&mut trimming);
@@ -381,49 +379,6 @@ impl Inner {
         Ok(())
     }
 
-    /// Where a long queue was deleted and nothing else comes, its messages are let go of all the same.
-    fn clear_shards(&self) {
-        for (shard, replica) in self.all_replicas().into_iter().filter(|(_, replica)| replica.takes_upkeep()) {
-            let clearing = replica.group.machine().machine().clearing();
-            if let Some(queue) = clearing {
-                self.put(shard, None, |commands| commands.delete(queue));
-            }
-        }
-    }
-
-    /// Makes the queues of the shards that this node leads those that the catalogue has.
-    fn match_queues(&self) {
-        for (shard, replica) in self.all_replicas() {
-            if !replica.takes_upkeep() {
-                continue;
-            }
-            let Ok(Some((wanted, next))) = self.catalogue(|catalogue| catalogue.wanted_in(shard)) else {
-                continue;
-            };
-            let (there, gone, remembers): (BTreeSet<u64>, Vec<QueueId>, usize) = {
-                let mut state = replica.group.machine();
-                state.find_deserted();
-                let machine = state.machine();
-                let missing = wanted.iter().filter_map(|id| QueueId::new(*id)).filter(|id| machine.is_gone(*id));
-                (machine.queues().map(|(id, _)| id.get()).collect(), missing.collect(), machine.remembers_gone())
-            };
-            for queue in wanted.difference(&there).filter_map(|id| QueueId::new(*id)).filter(|id| !gone.contains(id)) {
-                self.put(shard, None, |commands| commands.create(queue));
-            }
-            self.forget_gone(gone);
-            self.note_consumers(shard, &replica);
-            // One with a higher number is newer than this node's copy of the catalogue.
-            for queue in there.difference(&wanted).filter(|id| **id <= next).filter_map(|id| QueueId::new(*id)) {
-                tracing::info!(shard, queue, "a queue that the catalogue has no more is deleted");
-                self.put(shard, None, |commands| commands.delete(queue));
-            }
-            // Behind those that are made above: whatever else has a number up to this one is gone.
-            if let Some(next) = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED) {
-                self.put(shard, None, |commands| commands.all_made(next));
-            }
-        }
-    }
-
     /// Keeps the journal small until the node stops. Nothing else waits for that: it waits for the disk, which may be full.
     async fn keep_logs_short(self: Arc<Self>) {
         let mut turns = interval(SHORTEN);
@@ -454,7 +409,7 @@ mod tests {
     use crate::{
         catalogue::{Restoration, ShardSource, Upto},
         link::Notice,
-        node::fixture::{catalogue_of, leader, node},
+        node::fixture::{catalogue_of, node},
     };
 
     /// As after a power loss: the other one has less of the log, so only this one can lead, and only by that one's vote.
@@ -560,18 +515,6 @@ mod tests {
         record.begun = true;
         group.machine().catalogue.records.shards.insert(1, record);
         assert!(is_told());
-    }
-
-    #[tokio::test]
-    async fn upkeep_puts_nothing_into_a_shard_while_its_leader_has_paused() {
-        let (node, queue, term) = leader().await;
-        let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
-        replica.group.machine().pause(term);
-        node.match_queues();
-        assert!(outbox.is_idle());
-        replica.group.machine().resume(term);
-        node.match_queues();
-        assert!(!outbox.is_idle(), "the queue is to be made");
     }
 
     #[tokio::test]

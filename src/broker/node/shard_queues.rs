@@ -1,0 +1,161 @@
+//! The queues that upkeep makes, deletes and clears in the shards that this node leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferrymq_queue::QueueId;
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::Inner;
+use crate::gateway::Outbox;
+
+/// Queues that are gone are remembered one by one up to so many a shard.
+const GONE_REMEMBERED: usize = 1000;
+
+/// The shards in which what a step of upkeep has put has not taken effect. It puts nothing more there: a leader may commit nothing
+/// and not pause, as the only mirror on a full disk. The same would be found each time, and all of it kept.
+#[derive(Default)]
+pub(super) struct UnderWay(BTreeMap<u32, oneshot::Receiver<()>>);
+
+impl UnderWay {
+    /// Notes all that was put into a shard so far.
+    fn note(&mut self, outbox: &Outbox) {
+        if let Some(taken_effect) = outbox.behind_all() {
+            self.0.insert(outbox.shard(), taken_effect);
+        }
+    }
+
+    /// Forgets what has taken effect, or never will.
+    fn forget_ended(&mut self) {
+        self.0.retain(|_, taken_effect| matches!(taken_effect.try_recv(), Err(TryRecvError::Empty)));
+    }
+
+    fn goes_to(&self, shard: u32) -> bool {
+        self.0.contains_key(&shard)
+    }
+}
+
+impl Inner {
+    /// Where a long queue was deleted and nothing else comes, its messages are let go of all the same.
+    pub(super) fn clear_shards(&self, under_way: &mut UnderWay) {
+        under_way.forget_ended();
+        for (shard, replica) in self.all_replicas() {
+            if under_way.goes_to(shard) || !replica.takes_upkeep() {
+                continue;
+            }
+            let clearing = replica.group.machine().machine().clearing();
+            if let Some(queue) = clearing {
+                self.put(shard, None, |commands| commands.delete(queue));
+                under_way.note(&self.outbox(shard));
+            }
+        }
+    }
+
+    /// Makes the queues of the shards that this node leads those that the catalogue has.
+    pub(super) fn match_queues(&self, under_way: &mut UnderWay) {
+        under_way.forget_ended();
+        for (shard, replica) in self.all_replicas() {
+            if !replica.takes_upkeep() {
+                continue;
+            }
+            let Ok(Some((wanted, next))) = self.catalogue(|catalogue| catalogue.wanted_in(shard)) else {
+                continue;
+            };
+            let (there, gone, remembers): (BTreeSet<u64>, Vec<QueueId>, usize) = {
+                let mut state = replica.group.machine();
+                state.find_deserted();
+                let machine = state.machine();
+                let missing = wanted.iter().filter_map(|id| QueueId::new(*id)).filter(|id| machine.is_gone(*id));
+                (machine.queues().map(|(id, _)| id.get()).collect(), missing.collect(), machine.remembers_gone())
+            };
+            let missing = wanted.difference(&there).filter_map(|id| QueueId::new(*id));
+            let to_make: Vec<QueueId> = missing.filter(|id| !gone.contains(id)).collect();
+            // One with a higher number is newer than this node's copy of the catalogue.
+            let unwanted = there.difference(&wanted).filter(|id| **id <= next);
+            let to_delete: Vec<QueueId> = unwanted.filter_map(|id| QueueId::new(*id)).collect();
+            let all_made = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED);
+            self.forget_gone(gone);
+            self.note_consumers(shard, &replica);
+            if under_way.goes_to(shard) || (to_make.is_empty() && to_delete.is_empty() && all_made.is_none()) {
+                continue;
+            }
+            for queue in to_make {
+                self.put(shard, None, |commands| commands.create(queue));
+            }
+            for queue in to_delete {
+                tracing::info!(shard, queue, "a queue that the catalogue has no more is deleted");
+                self.put(shard, None, |commands| commands.delete(queue));
+            }
+            // Behind those that are made above: whatever else has a number up to this one is gone.
+            if let Some(next) = all_made {
+                self.put(shard, None, |commands| commands.all_made(next));
+            }
+            under_way.note(&self.outbox(shard));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::{Bytes, BytesMut};
+    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
+
+    use super::*;
+    use crate::node::fixture::leader;
+
+    #[tokio::test]
+    async fn upkeep_puts_nothing_into_a_shard_while_its_leader_has_paused() {
+        let (node, queue, term) = leader().await;
+        let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
+        replica.group.machine().pause(term);
+        node.match_queues(&mut UnderWay::default());
+        assert!(outbox.is_idle());
+        replica.group.machine().resume(term);
+        node.match_queues(&mut UnderWay::default());
+        assert!(!outbox.is_idle(), "the queue is to be made");
+    }
+
+    /// Runs a step that finds the same to do in a shard each time.
+    fn assert_nothing_gathers(node: &Inner, shard: u32, step: fn(&Inner, &mut UnderWay)) {
+        let (outbox, mut under_way) = (node.outbox(shard), UnderWay::default());
+        step(node, &mut under_way);
+        let one = outbox.under_way();
+        assert!(one > 0, "there is something to do");
+        step(node, &mut under_way);
+        assert_eq!(outbox.under_way(), one, "that has not taken effect");
+        node.on_outcomes(shard, node.run(), vec![(1, Outcome::Applied)]);
+        assert!(outbox.is_idle());
+        step(node, &mut under_way);
+        assert_eq!(outbox.under_way(), one, "behind the answer it is looked again");
+    }
+
+    #[tokio::test]
+    async fn no_commands_to_make_a_queue_gather_for_a_shard_that_does_not_take_them() {
+        let (node, queue, _) = leader().await;
+        assert_nothing_gathers(&node, queue.shard, Inner::match_queues);
+    }
+
+    #[tokio::test]
+    async fn no_commands_to_clear_a_queue_gather_for_a_shard_that_does_not_take_them() {
+        let (node, queue, _) = leader().await;
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"m"),
+        };
+        let replica = node.replica(queue.shard).unwrap();
+        // More messages than are cleared at a time, and then their deletion.
+        for sequence in 1..=8 {
+            let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+            if sequence < 8 {
+                (0..10_000).for_each(|_| commands.enqueue(queue.id, &message));
+            } else {
+                commands.delete(queue.id);
+            }
+            encode_request(&Request { node: 2, session: 1, sequence, commands: commands.take() }, &mut entry);
+            replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
+        }
+        assert_nothing_gathers(&node, queue.shard, Inner::clear_shards);
+    }
+}
