@@ -4,12 +4,16 @@
 //! confirmed into it. Only then does the catalogue forget it, so that its name is free. What is interrupted in between is
 //! finished by the shard's leader, as it matches its queues with the catalogue's.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use ferrymq_core::{Kind, Refusal};
 use ferrymq_queue::{DeleteIf, QueueId};
 use ferrymq_replication::NodeId;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
 use tokio::time::timeout;
 
 use super::{Inner, PATIENCE};
@@ -25,7 +29,7 @@ use crate::{
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// How long a majority may take to say whom it follows. Mostly the leader knows without asking.
 const MAJORITY_WITHIN: Duration = Duration::from_millis(500);
-/// Queues that are deleted at a time, of those whose owners have left.
+/// Queues that are deleted at a time, of those whose owners have left: shared among their shards, and rounded up for each.
 const AT_A_TIME: usize = 32;
 
 /// A queue, and where it is.
@@ -207,18 +211,32 @@ impl Inner {
         owned.unwrap_or_default().into_iter().filter(|(owner, _)| has_left(owner)).map(|(_, place)| place).collect()
     }
 
-    /// Deletes queues whose owners have left. Those that cannot be deleted now are found again by upkeep.
+    /// Deletes queues whose owners have left, each shard by itself: one without a leader holds up no other. Those that cannot be
+    /// deleted now are found again by upkeep.
     pub(super) async fn delete_left(&self, left: Vec<QueuePlace>) {
-        let delete = |place: QueuePlace| async move {
-            if let Err(error) = self.delete_queue(&place, Only::default()).await {
-                tracing::debug!(queue = place.name, %error, "a queue whose owner has left is not deleted yet");
-            }
-        };
-        stream::iter(left).for_each_concurrent(AT_A_TIME, delete).await;
+        let mut by_shard: BTreeMap<u32, Vec<QueuePlace>> = BTreeMap::new();
+        for place in left {
+            by_shard.entry(place.shard).or_default().push(place);
+        }
+        let at_a_time = AT_A_TIME.div_ceil(by_shard.len().max(1));
+        let mut shards = Vec::new();
+        for (shard, left) in by_shard {
+            shards.push(self.delete_left_in(shard, left, at_a_time));
+        }
+        join_all(shards).await;
+    }
+
+    /// The same in one shard, until one is refused: each of the others would wait as long, and the next round for all of them.
+    async fn delete_left_in(&self, shard: u32, left: Vec<QueuePlace>, at_a_time: usize) {
+        let delete = |place: QueuePlace| async move { self.delete_queue(&place, Only::default()).await.map(|_| ()) };
+        let deleted = stream::iter(left).map(Ok::<QueuePlace, Refusal>).try_for_each_concurrent(at_a_time, delete);
+        if let Err(error) = deleted.await {
+            tracing::debug!(shard, %error, "queues whose owners have left are not deleted yet");
+        }
     }
 
     /// Finds what is left of sessions that are over, and deletes it, one round at a time. A round ends when a lost node answers
-    /// again: shards without a leader can hold it up for minutes, and that node's clients may still use their queues.
+    /// again: shards without a leader hold it up until patience ends, and that node's clients may still use their queues.
     pub(super) fn find_left(self: &Arc<Self>, lost: &BTreeSet<NodeId>) {
         let left = self.left_queues(lost);
         if left.is_empty() {
@@ -390,6 +408,25 @@ mod tests {
         node.reach.connected(2, true);
         assert!(round_ends(&node).await);
         assert!(node.reach.take_answered().contains(&2), "it is not lost at the next look");
+    }
+
+    /// Many more queues than are deleted at a time, in a shard that nobody leads.
+    fn without_leader(beside: &QueuePlace) -> Vec<QueuePlace> {
+        vec![QueuePlace { shard: beside.shard + 1, ..beside.clone() }; 10 * AT_A_TIME]
+    }
+
+    #[tokio::test]
+    async fn queues_in_a_shard_without_a_leader_hold_up_the_deletion_of_no_others() {
+        let (node, queue, _) = leader().await;
+        let left = [without_leader(&queue), vec![queue.clone()]].concat();
+        timeout(PATIENCE / 2, until_put(&node, queue.shard, node.delete_left(left))).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_round_of_deletions_waits_only_once_for_a_shard_without_a_leader() {
+        let (node, queue, _) = leader().await;
+        tokio::time::pause();
+        timeout(2 * PATIENCE, node.delete_left(without_leader(&queue))).await.unwrap();
     }
 
     #[tokio::test]
