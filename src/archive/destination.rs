@@ -47,7 +47,8 @@ pub struct Destination {
 pub enum Put {
     /// It is there, durably.
     Written,
-    /// One of that name is there already, and stays as it is. It may be this one: an answer that was lost is asked for again.
+    /// One of that name is there already, durably, and stays as it is. It may be this one: an answer that was lost is asked for
+    /// again.
     Exists,
 }
 
@@ -139,7 +140,7 @@ impl Destination {
             Ok(_) => Ok(Put::Written),
             // The library says so of every 409, by which a store also refuses a write that meets another request, and keeps none.
             Err(conflict @ object_store::Error::AlreadyExists { .. }) => match self.is_there(&action, name).await? {
-                true => Ok(Put::Exists),
+                true => self.make_durable(&action, name).await.map(|()| Put::Exists),
                 false => {
                     let reason = format!("it was not taken, and is not there: {}", sentence_of(&conflict));
                     Err(self.trouble(action, reason, Trouble::Failed))
@@ -158,6 +159,14 @@ impl Destination {
             Err(object_store::Error::NotFound { .. }) => Ok(false),
             Err(error) => Err(self.error(action.to_owned(), &error)),
         }
+    }
+
+    /// A file has its name before that is synced, and whoever wrote it may have failed at that, or be at it still. What a store
+    /// shows is durable.
+    async fn make_durable(&self, action: &str, name: &str) -> Result<(), DestinationError> {
+        let Some(directory) = self.directory.clone() else { return Ok(()) };
+        let sync = self.turns.call(directory.sync(self.path(action, name)?));
+        self.within(action, sync).await?.map_err(|error| self.error(action.to_owned(), &error))
     }
 
     /// Reads an object.
@@ -422,6 +431,17 @@ mod tests {
         std::fs::remove_dir(&in_the_way).unwrap();
         assert_eq!(put().await.unwrap(), Put::Written);
         assert_eq!(put().await.unwrap(), Put::Exists);
+    }
+
+    #[tokio::test]
+    async fn no_file_is_said_to_be_there_while_its_folder_is_not_synced() {
+        let directory = TempDir::new().unwrap();
+        let mut destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        std::fs::write(directory.path().join("part"), "content").unwrap();
+        // This one can be opened, and not synced.
+        destination.directory = Some(Directory::at(std::path::Path::new("/proc")).unwrap());
+        let error = destination.put_new("part", Bytes::from_static(b"content")).await.unwrap_err();
+        assert!(error.to_string().contains("folder /proc cannot be synced"), "{error}");
     }
 
     /// A broker's own disk, and the names of the others, need the same threads.

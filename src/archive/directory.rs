@@ -84,6 +84,20 @@ impl Directory {
         }
     }
 
+    /// Syncs the folders on the way to a file, so that a loss of power does not take its name back.
+    pub(crate) async fn sync(self, name: Name) -> Result<()> {
+        let sync = move || -> io::Result<()> {
+            let file = self.path_to(&name)?;
+            for folder in file.ancestors().skip(1).take_while(|folder| folder.starts_with(&self.0)) {
+                fs::File::open(folder).and_then(|open| open.sync_all()).map_err(|error| {
+                    io::Error::new(error.kind(), format!("folder {} cannot be synced: {error}", folder.display()))
+                })?;
+            }
+            Ok(())
+        };
+        spawn_blocking(sync).await?.map_err(failed)
+    }
+
     fn entries_of(&self, folder: Name) -> io::Result<Option<(Name, ReadDir)>> {
         Ok(if_there(fs::read_dir(self.path_to(&folder)?))?.map(|entries| (folder, entries)))
     }
