@@ -129,9 +129,14 @@ impl Output {
         }
     }
 
+    /// Whether little is left, or nothing, of more than is kept in any case.
+    pub(crate) fn may_have_spare_room(&self) -> bool {
+        self.peak > SMALL_BYTES && self.len() <= LITTLE
+    }
+
     /// Moves what is left to a new buffer. Only that is counted, and it would keep a whole body, or the buffer that had it all,
     /// for as long as the client likes.
-    fn renew(&mut self) {
+    pub(crate) fn renew(&mut self) {
         let mut tail = BytesMut::with_capacity(self.len());
         for bytes in &self.ahead {
             tail.put_slice(bytes);

@@ -26,6 +26,8 @@ const LEAST_READ: usize = 4096;
 const MOST_READ: usize = 256 * 1024;
 /// Who says nothing for so long gives back the memory that it was read with.
 const IDLE: Duration = Duration::from_secs(5);
+/// For so long the output keeps room that it has needed once. A busy connection makes its buffer anew as often.
+const SPARE_FOR: Duration = Duration::from_secs(5);
 /// So many bytes that were read are kept as they are.
 const SHARED_BYTES: usize = 64 * 1024;
 
@@ -52,6 +54,8 @@ pub(crate) struct Wire<T> {
     /// When it is looked next whether the client is idle, where it has some.
     idle: Option<Pin<Box<Sleep>>>,
     pub(crate) output: Output,
+    /// When that lets go of its spare room, where it may have some.
+    spare_until: Option<Pin<Box<Sleep>>>,
     unflushed: bool,
     /// Bytes that were written in all.
     pub(crate) written: u64,
@@ -71,6 +75,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             memory: None,
             idle: None,
             output: Output::default(),
+            spare_until: None,
             unflushed: false,
             written: 0,
             last_read: now,
@@ -204,6 +209,23 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
 
     /// Writes until nothing is left or the socket takes no more.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let written = self.poll_output(cx);
+        if self.output.may_have_spare_room() {
+            self.poll_spare_room(cx);
+        }
+        written
+    }
+
+    /// Nothing counts that room, and there may never be another write. Not at once: who reads on needs it again.
+    fn poll_spare_room(&mut self, cx: &mut Context<'_>) {
+        let until = self.spare_until.get_or_insert_with(|| Box::pin(sleep(SPARE_FOR)));
+        if until.as_mut().poll(cx).is_ready() {
+            self.spare_until = None;
+            self.output.renew();
+        }
+    }
+
+    fn poll_output(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.output.is_empty() {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.output.slices(&mut slices);
@@ -301,5 +323,41 @@ mod tests {
         assert!(wire.poll_write(&mut Context::from_waker(std::task::Waker::noop())).is_pending());
         assert_eq!(wire.output.len(), all - (400 << 10));
         assert!(body.is_unique());
+    }
+
+    /// Writes whenever it is woken, as a connection does, for so long.
+    async fn write_for(wire: &mut Wire<DuplexStream>, time: Duration) {
+        let writes = poll_fn(|cx| {
+            let _ = wire.poll_write(cx);
+            Poll::<()>::Pending
+        });
+        tokio::select! {
+            biased;
+            () = sleep(time) => {}
+            () = writes => {}
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_unread_end_of_a_body_of_middle_size_keeps_the_rest_only_for_a_while() {
+        let (_client, server) = duplex(199 << 10);
+        let (mut wire, body) = (Wire::new(server, |_| false), Bytes::from(vec![7; 200 << 10]));
+        wire.output.content(1, &[], &body, 128 << 10);
+        let left = wire.output.len() - (199 << 10);
+        for (time, is_let_go) in [(SPARE_FOR / 2, false), (SPARE_FOR, true)] {
+            write_for(&mut wire, time).await;
+            assert_eq!((wire.output.len(), body.is_unique()), (left, is_let_go));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_buffer_of_which_all_was_taken_is_kept_only_for_a_while() {
+        let (_client, server) = duplex(1 << 20);
+        let mut wire = Wire::new(server, |_| false);
+        wire.output.tail().resize(200 << 10, 7);
+        for (time, is_kept) in [(SPARE_FOR / 2, true), (SPARE_FOR, false)] {
+            write_for(&mut wire, time).await;
+            assert_eq!((wire.output.len(), wire.output.tail().try_reclaim(100 << 10)), (0, is_kept));
+        }
     }
 }
