@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
+    time::Duration,
 };
 
 use ferrymq_replication::{Clock, NodeId, task};
@@ -13,37 +14,99 @@ use crate::majority::is_majority;
 
 /// Clocks that seem to differ by fewer milliseconds count as one: what they say takes a while to come.
 const SAME: i64 = 10_000;
+/// A clock that tells a time so many milliseconds before its last one was put back. By less, two tasks may have passed each other.
+const PUT_BACK: u64 = 1000;
+/// A time that was told counts against those that come later than it did for at least so long, and for twice that at most while
+/// more are told: they may be those of a clock that was put back unseen.
+const REMEMBERED: Duration = Duration::from_secs(5 * 60);
 
-/// What other nodes told last of their time, and when by a clock that nobody sets: this one's own time of day may jump.
+/// A time that a node told, and when it came by a clock that nobody sets: this one's own time of day may jump.
+#[derive(Debug, Clone, Copy)]
+struct Told {
+    time: u64,
+    at: Instant,
+}
+
+impl Told {
+    /// What that node's clock says now, less the time that this was on its way.
+    fn now(self) -> u64 {
+        self.time.saturating_add(u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// The one that was on its way for less long.
+    fn or_quicker(self, other: Self) -> Self {
+        if other.now() > self.now() { other } else { self }
+    }
+}
+
+/// What is known of another node's clock. What it tells can wait behind messages for minutes, and never comes too early.
+#[derive(Debug)]
+struct Heard {
+    last: Told,
+    /// The quickest of what came from `since` on.
+    quickest: Told,
+    since: Instant,
+    /// The same, of the period before.
+    quickest_before: Told,
+}
+
+impl Heard {
+    fn first(told: Told) -> Self {
+        Self { last: told, quickest: told, since: told.at, quickest_before: told }
+    }
+
+    fn learn(&mut self, told: Told) {
+        // What is told keeps its order, however late it is: this clock was put back.
+        if self.last.time.saturating_sub(told.time) >= PUT_BACK {
+            *self = Self::first(told);
+        } else if self.since.elapsed() >= REMEMBERED {
+            // Only one period ends, however long nothing came: what comes first after that may have waited all the time.
+            *self = Self { quickest_before: self.quickest, ..Self::first(told) };
+        } else {
+            self.last = told;
+            self.quickest = self.quickest.or_quicker(told);
+        }
+    }
+
+    /// What the clock says now, where all that seems to be behind was only late.
+    fn latest(&self) -> u64 {
+        self.quickest.or_quicker(self.quickest_before).now()
+    }
+}
+
+/// What other nodes told of their time.
 #[derive(Debug, Default)]
-pub(super) struct Clocks(Mutex<BTreeMap<NodeId, (u64, Instant)>>);
+pub(super) struct Clocks(Mutex<BTreeMap<NodeId, Heard>>);
 
 impl Clocks {
     /// A node told its time; 0 where it did not.
     pub(super) fn learn(&self, node: NodeId, time: u64) {
         if time > 0 {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (time, Instant::now()));
+            let told = Told { time, at: Instant::now() };
+            let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            known.entry(node).or_insert_with(|| Heard::first(told)).learn(told);
         }
     }
 
     /// By how many milliseconds the clocks of most nodes are ahead of this one's, which says `own`, at least and at most: of two
-    /// that differ it is not known which is right. None while too few of them are known.
+    /// that differ it is not known which is right, nor whether one that seems to have fallen behind is only heard late. None while
+    /// too few of them are known.
     fn agreed(&self, others: &[NodeId], own: u64) -> Option<(i64, i64)> {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::BelieveOwnClock.is_set() {
             return Some((0, 0));
         }
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let ahead = |(time, at): &(u64, Instant)| {
-            let since = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
-            time.saturating_add(since).cast_signed().saturating_sub(own.cast_signed())
+        let heard: Vec<&Heard> = others.iter().filter_map(|node| known.get(node)).collect();
+        let at = |place: usize, time: fn(&Heard) -> u64| {
+            let ahead = heard.iter().map(|heard| time(heard).cast_signed().saturating_sub(own.cast_signed()));
+            let mut ahead: Vec<i64> = ahead.chain([0]).collect();
+            ahead.sort_unstable();
+            ahead.get(place).map(|ahead| if ahead.abs() < SAME { 0 } else { *ahead })
         };
-        let mut ahead: Vec<i64> = others.iter().filter_map(|node| known.get(node).map(ahead)).chain([0]).collect();
-        drop(known);
-        ahead.sort_unstable();
-        let at = |place: usize| ahead.get(place).map(|ahead| if ahead.abs() < SAME { 0 } else { *ahead });
-        let middle = (at((ahead.len() - 1) / 2)?, at(ahead.len() / 2)?);
-        is_majority(ahead.len(), others.len() + 1).then_some(middle)
+        let clocks = heard.len() + 1;
+        let middle = (at(heard.len() / 2, |heard| heard.last.now())?, at(clocks / 2, Heard::latest)?);
+        is_majority(clocks, others.len() + 1).then_some(middle)
     }
 }
 
@@ -90,9 +153,80 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::advance;
+
     use super::*;
 
     const HOUR: i64 = 3_600_000;
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// A node whose clock is right, and two others.
+    struct Three {
+        clocks: Clocks,
+        own: u64,
+    }
+
+    impl Three {
+        /// They have told the right time.
+        fn new() -> Self {
+            let three = Self { clocks: Clocks::default(), own: task::time_of_day() };
+            assert_eq!(three.hear(0), (0, 0));
+            three
+        }
+
+        async fn pass(&mut self, time: Duration) {
+            advance(time).await;
+            self.own += u64::try_from(time.as_millis()).unwrap();
+        }
+
+        /// What is agreed once both have told a time that is behind by so many milliseconds when it comes.
+        fn hear(&self, behind: i64) -> (i64, i64) {
+            [2, 3].iter().for_each(|node| self.clocks.learn(*node, self.own.saturating_add_signed(-behind)));
+            self.clocks.agreed(&[2, 3], self.own).unwrap()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn times_that_come_ever_later_put_no_stamps_back() {
+        let mut three = Three::new();
+        // A period ends meanwhile.
+        three.pass(REMEMBERED / 2).await;
+        for second in 1..=REMEMBERED.as_secs().cast_signed() {
+            three.pass(SECOND).await;
+            assert_eq!(three.hear(second * 900).1, 0, "after {second} s");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn times_that_have_waited_while_a_node_stood_still_put_no_stamps_back() {
+        let mut three = Three::new();
+        three.pass(SECOND * 3600).await;
+        for behind in [HOUR - 250, HOUR - 500] {
+            assert_eq!(three.hear(behind).1, 0);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clocks_that_are_put_back_unseen_are_followed_at_once_to_delete_and_within_minutes_to_stamp() {
+        let mut three = Three::new();
+        three.pass(SECOND * 60).await;
+        assert_eq!(three.hear(30_000), (-30_000, 0));
+        three.pass(REMEMBERED).await;
+        three.hear(30_000);
+        three.pass(REMEMBERED).await;
+        assert_eq!(three.hear(30_000), (-30_000, -30_000));
+        assert_eq!(three.hear(HOUR), (-HOUR, -HOUR), "it is seen where they tell an earlier time than before");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clocks_that_jump_ahead_for_a_moment_leave_no_stamps_ahead() {
+        for (usual, jump) in [(0, HOUR), (0, SAME), (SAME - 3000, 3000)] {
+            let mut three = Three::new();
+            assert_eq!(three.hear(-usual - jump).1, usual + jump);
+            three.pass(SECOND / 4).await;
+            assert_eq!(three.hear(-usual), (0, 0), "after a jump of {jump} ms");
+        }
+    }
 
     #[test]
     fn one_clock_that_is_wrong_is_not_believed() {
