@@ -181,8 +181,8 @@ fn key_of(properties: &Properties) -> LogKey {
     }
 }
 
-/// Reads the arguments of `basic.consume`.
-pub(crate) fn of_consumer(arguments: &Table) -> Result<ConsumerArguments, Exception> {
+/// Reads the arguments of `basic.consume`. A span counts back from the time that the brokers agree on, in milliseconds since 1970.
+pub(crate) fn of_consumer(arguments: &Table, agreed_time: Option<u64>) -> Result<ConsumerArguments, Exception> {
     let priority = match arguments.get("x-priority") {
         None => 0,
         Some(value) => value
@@ -190,7 +190,7 @@ pub(crate) fn of_consumer(arguments: &Table) -> Result<ConsumerArguments, Except
             .and_then(|priority| i32::try_from(priority).ok())
             .ok_or_else(|| invalid("x-priority", "a whole number of 32 bits is needed"))?,
     };
-    let position = arguments.get("x-stream-offset").map(position).transpose()?;
+    let position = arguments.get("x-stream-offset").map(|value| position(value, agreed_time)).transpose()?;
     Ok(ConsumerArguments { priority, position, filter: keys(arguments)? })
 }
 
@@ -214,14 +214,15 @@ fn keys(arguments: &Table) -> Result<Option<Keys>, Exception> {
     Ok(Some(Keys { wanted, unfiltered }))
 }
 
-fn position(value: &Value) -> Result<LogPosition, Exception> {
+fn position(value: &Value, agreed_time: Option<u64>) -> Result<LogPosition, Exception> {
     let found = match (value, value.as_text()) {
         (_, Some("first")) => Some(LogPosition::First),
         (_, Some("last")) => Some(LogPosition::Last),
         (_, Some("next")) => Some(LogPosition::Next),
         // So long ago.
         (_, Some(text)) => span(text).map(|span| {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let own = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let now = agreed_time.map_or_else(own, Duration::from_millis);
             LogPosition::Time(u64::try_from(now.saturating_sub(span).as_millis()).unwrap_or(u64::MAX))
         }),
         (Value::Timestamp(seconds), None) => Some(LogPosition::Time(seconds.saturating_mul(1000))),
@@ -279,7 +280,8 @@ mod tests {
 
     #[test]
     fn a_position_in_a_log_is_a_word_an_offset_or_a_time() {
-        let read = |value| of_consumer(&Table(vec![("x-stream-offset".into(), value)])).map(|asked| asked.position);
+        let read =
+            |value| of_consumer(&Table(vec![("x-stream-offset".into(), value)]), None).map(|asked| asked.position);
         assert_eq!(read("first".into()), Ok(Some(LogPosition::First)));
         assert_eq!(read("last".into()), Ok(Some(LogPosition::Last)));
         assert_eq!(read("next".into()), Ok(Some(LogPosition::Next)));
@@ -291,17 +293,26 @@ mod tests {
     }
 
     #[test]
+    fn a_span_counts_back_from_the_time_that_the_brokers_agree_on() {
+        let arguments = Table::default().with("x-stream-offset", "1h");
+        for (agreed_time, begins) in [(3_600_007, 7), (7, 0)] {
+            let asked = of_consumer(&arguments, Some(agreed_time)).unwrap();
+            assert_eq!(asked.position, Some(LogPosition::Time(begins)));
+        }
+    }
+
+    #[test]
     fn keys_of_a_log_are_bounded_in_number_and_in_bytes() {
         for (keys, bytes, is_taken) in [(256, 64, true), (257, 0, false), (256, 65, false)] {
             let wanted = Value::Array(vec![Value::from("k".repeat(bytes).as_str()); keys]);
-            let asked = of_consumer(&Table(vec![("x-stream-filter".into(), wanted)]));
+            let asked = of_consumer(&Table(vec![("x-stream-filter".into(), wanted)]), None);
             assert_eq!(asked.is_ok(), is_taken, "{keys} keys of {bytes} bytes");
         }
     }
 
     #[test]
     fn keys_of_a_log_are_a_text_or_a_list_of_such() {
-        let read = |value| of_consumer(&Table(vec![("x-stream-filter".into(), value)])).map(|asked| asked.filter);
+        let read = |value| of_consumer(&Table(vec![("x-stream-filter".into(), value)]), None).map(|asked| asked.filter);
         let keys = |wanted: &[&str]| {
             Some(Keys { wanted: wanted.iter().map(|key| (*key).into()).collect(), unfiltered: false })
         };
@@ -310,6 +321,6 @@ mod tests {
         assert!(read(Value::Array(Vec::new())).is_err());
         assert!(read(Value::I32(1)).is_err());
         let both = Table::default().with("x-stream-filter", "paid").with("x-stream-match-unfiltered", "yes");
-        assert!(of_consumer(&both).is_err());
+        assert!(of_consumer(&both, None).is_err());
     }
 }

@@ -393,6 +393,10 @@ impl SessionPort for Session {
         self.heard.fetch_add(1, Ordering::AcqRel);
     }
 
+    fn agreed_time(&self) -> Option<u64> {
+        self.node.time()
+    }
+
     async fn declare_exchange(&self, exchange: ExchangeDeclaration) -> Result<(), Refusal> {
         self.make_exchange(&exchange).await
     }

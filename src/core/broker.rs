@@ -103,6 +103,12 @@ pub trait Session: Send + Sync + 'static {
     /// learn first what there is, it does once for all of that. A front end that never says so has it learn each time.
     fn heard(&self) {}
 
+    /// Milliseconds since 1970, by the clocks of most nodes, as the messages of logs have it: this machine's clock may be wrong.
+    /// In doubt it is the earlier time; none where it is not known what the others say.
+    fn agreed_time(&self) -> Option<u64> {
+        None
+    }
+
     /// Makes an exchange, or checks that the one that is there is the same.
     fn declare_exchange(&self, exchange: ExchangeDeclaration) -> impl Future<Output = Result<(), Refusal>> + Send;
 

@@ -36,7 +36,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let sentence = format!("more than {MOST_CONSUMERS} consumers on one connection; cancel some, or open another");
         return Err(Exception::new(Code::NotAllowed, sentence).into());
     }
-    let asked = arguments::of_consumer(&method.arguments)?;
+    let asked = arguments::of_consumer(&method.arguments, link.session.agreed_time())?;
     let mut memory = link.peer.memory_of_consumers.share(Work::Reading);
     if !memory.try_take(BYTES + asked.filter.as_ref().map_or(0, arguments::Keys::bytes)) {
         let sentence = "no memory for more consumers on this broker; cancel some, or give the brokers more memory";

@@ -113,7 +113,7 @@ impl Clocks {
 impl Inner {
     /// Milliseconds since 1970, by the clocks of most nodes, and not later than it is; none while it is not known what these
     /// say. What is deleted too late by that does no harm.
-    pub(super) fn time(&self) -> Option<u64> {
+    pub(crate) fn time(&self) -> Option<u64> {
         let own = task::time_of_day();
         let (least, _) = self.clocks.agreed(&self.others(), own)?;
         Some(own.saturating_add_signed(least))

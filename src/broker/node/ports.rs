@@ -41,9 +41,10 @@ impl Broker for Node {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::{collections::BTreeMap, net::Ipv4Addr};
 
     use ferrymq_core::{ConsumerId, Session as _, events};
+    use ferrymq_replication::task::time_of_day;
     use tokio::time::{Instant, timeout};
 
     use super::*;
@@ -55,6 +56,25 @@ mod tests {
             fixture::{catalogue_of, form_with_queue, node},
         },
     };
+
+    #[tokio::test]
+    async fn a_session_at_a_node_whose_clock_is_ahead_tells_the_time_of_the_others() {
+        const HOUR: u64 = 3_600_000;
+        let node = node().await;
+        let group = catalogue_of(&node).await;
+        form_with_queue(&node, None);
+        let user = UserRecord { password_hash: String::new(), loopback_only: false };
+        group.machine().catalogue.records.users.insert("app".into(), user);
+        let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
+        let session = Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap();
+        node.link_to(BTreeMap::from([(2, 1), (3, 2)]));
+        let theirs = time_of_day() - 2 * HOUR;
+        for other in [2, 3] {
+            node.clocks.learn(other, theirs);
+        }
+        let agreed = session.agreed_time();
+        assert!(agreed.is_some_and(|time| time.abs_diff(theirs) < HOUR), "{agreed:?}, and they told {theirs}");
+    }
 
     #[tokio::test]
     async fn the_cancels_of_many_consumers_of_an_auto_delete_queue_without_a_leader_wait_as_long_as_one() {
