@@ -431,6 +431,9 @@ impl<M: Machine> Group<M> {
     /// Lets go of a replica that was stopped: it may be opened again.
     pub async fn close(&self) {
         self.upkeep.lock().await.closed = true;
+        if let Err(error) = self.remove_incoming_before(u64::MAX).await {
+            tracing::warn!(group = self.id, %error, "what has come of a snapshot was not removed");
+        }
         // A file that was removed takes its space for as long as it is open.
         *self.incoming() = Incoming::default();
         self.store.give_back(self.id, self.log.clone());

@@ -51,6 +51,12 @@ impl Incoming {
         drop(self.file.take_if(|file| Arc::ptr_eq(file, to)));
     }
 
+    /// Gives up a state that a leader of an earlier term than this has begun to send, and gives its file.
+    pub(crate) fn give_up_before(&mut self, term: u64) -> Option<Arc<dyn DiskFile>> {
+        let is_earlier = self.awaited.is_some_and(|(vote, _)| vote.leader_id.term < term);
+        self.file.take_if(|_| is_earlier)
+    }
+
     pub(crate) fn entries_to(&self) -> u64 {
         self.entries_to
     }

@@ -1,6 +1,6 @@
 //! What other replicas ask of this one: entries, votes, and the pieces of a snapshot.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_journal::DiskFile;
@@ -166,6 +166,18 @@ impl<M: Machine> Group<M> {
         *self.incoming() = Incoming::default();
         let snapshot = self.snapshot.clone();
         blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())
+    }
+
+    /// Removes what has come of a state from a leader of an earlier term than this.
+    pub(super) async fn remove_incoming_before(&self, term: u64) -> io::Result<()> {
+        let given_up = self.incoming().give_up_before(term);
+        let Some(file) = given_up else { return Ok(()) };
+        let snapshot = self.snapshot.clone();
+        blocking(move || {
+            drop(file);
+            snapshot.remove_incoming()
+        })
+        .await
     }
 
     /// On a full disk the journal needs what the state in this file takes. Whoever sends it begins again.

@@ -44,6 +44,9 @@ impl<M: Machine> Group<M> {
         if upkeep.closed {
             return Ok(());
         }
+        // A leader sends its snapshot again until it has arrived. The next one may have the log, and send none in its place.
+        let term = self.log.index().vote().map_or(0, |vote| vote.leader_id.term);
+        self.remove_incoming_before(term).await?;
         let current = self.store.journal().current_segment();
         self.log.refresh(current)?;
         let applied = self.applied();

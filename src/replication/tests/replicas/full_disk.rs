@@ -180,6 +180,39 @@ fn piece(entry: Option<(u64, usize)>) -> Bytes {
     out.freeze()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_state_that_stops_coming_goes_once_another_leads_or_the_replica_is_closed() {
+    in_time(async {
+        let disk = SimulatedDisk::new(1);
+        let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::default() };
+        let store = Arc::new(Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap());
+        let group = open(&store, 1).await;
+        let incoming = || disk.files().into_iter().any(|(path, _)| path == Path::new("/data/snapshots/1.incoming"));
+        group.handle(piece(None)).await.unwrap();
+        group.upkeep(0).await.unwrap();
+        assert!(incoming(), "the rest may come");
+
+        // Node 3 leads in the next term.
+        let mut heartbeat = BytesMut::new();
+        heartbeat.write_u8(1);
+        heartbeat.write_u64(10);
+        heartbeat.write_u64(3);
+        heartbeat.write_u8(1);
+        // No entry before, none committed, and no entries.
+        heartbeat.extend_from_slice(&[0; 6]);
+        group.handle(heartbeat.freeze()).await.unwrap();
+        group.upkeep(0).await.unwrap();
+        assert!(!incoming());
+
+        group.handle(piece(None)).await.unwrap();
+        assert!(incoming());
+        group.stop().await;
+        group.close().await;
+        assert!(!incoming());
+    })
+    .await;
+}
+
 /// As where it still has a backlog that was consumed while it was away, and gets the next one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_is_filled_leaves_the_last_segment_to_the_others() {
