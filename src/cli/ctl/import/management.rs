@@ -110,7 +110,7 @@ impl Management {
         let name = escaped(virtual_host);
         Ok(Definitions {
             exchanges: self.list::<Exchange>(&format!("/api/exchanges/{name}")).await?,
-            queues: self.queues(virtual_host).await?,
+            queues: self.list::<Queue>(&format!("/api/queues/{name}")).await?,
             bindings: self.get::<Vec<Binding>>(&format!("/api/bindings/{name}")).await?,
             policies: self.seen::<Policy>(&format!("/api/policies/{name}")).await?,
             users: self.seen::<User>("/api/users").await?,
@@ -118,13 +118,15 @@ impl Management {
         })
     }
 
-    /// The queues of a virtual host, as they are declared.
+    /// The queues of a virtual host, with no more than what tells whether their messages are moved. Not in pages: for each
+    /// queue that goes meanwhile, another would slip to a page that was read.
     ///
     /// # Errors
     ///
     /// As [`definitions`](Self::definitions).
     pub(super) async fn queues(&self, virtual_host: &str) -> Result<Vec<Queue>, ImportError> {
-        self.list(&format!("/api/queues/{}", escaped(virtual_host))).await
+        let (name, columns) = (escaped(virtual_host), "name,type,durable,auto_delete,exclusive");
+        self.get(&format!("/api/queues/{name}?disable_stats=true&columns={columns}")).await
     }
 
     /// The queues of a virtual host with their totals, which the node of each is asked for: statistics are older, and can

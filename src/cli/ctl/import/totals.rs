@@ -220,7 +220,13 @@ fn missed(
 
 #[cfg(test)]
 mod tests {
+    use tokio::{
+        io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+        net::TcpListener,
+    };
+
     use super::*;
+    use crate::ctl::import::side::{Endpoint, Side};
 
     fn total(queue: &str) -> Option<Total> {
         Total::of(&serde_json::from_str::<Value>(queue).unwrap())
@@ -250,5 +256,35 @@ mod tests {
         assert_eq!(why(0, Some(0), true), None);
         assert_eq!(why(0, Some(2), true), Some(FILLED));
         assert_eq!(why(2, Some(0), true), Some(FILLED));
+    }
+
+    /// A management API with one queue, which has slipped away for whoever reads in pages.
+    async fn answer_with_slipping_pages(listener: TcpListener) {
+        loop {
+            let mut socket = BufReader::new(listener.accept().await.unwrap().0);
+            let mut request = String::new();
+            while !request.ends_with("\r\n\r\n") {
+                assert_ne!(socket.read_line(&mut request).await.unwrap(), 0);
+            }
+            let body = if request.contains("page=") {
+                r#"{"items":[],"page_count":1}"#
+            } else {
+                r#"[{"name":"new","type":"quorum","durable":true,"auto_delete":false,"exclusive":false}]"#
+            };
+            let answer =
+                format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            socket.write_all(answer.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_new_queue_does_not_slip_between_two_pages() {
+        ferrymq_tls::install();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(answer_with_slipping_pages(listener));
+        let from = Endpoint::new(Side::RabbitMq, &"amqp://mover:secret@rabbit".parse().unwrap(), None).unwrap();
+        let totals = Totals::new(Management::new(&base, &from, None).unwrap(), "/");
+        assert_eq!(totals.movable().await.unwrap(), BTreeSet::from(["new".to_owned()]));
     }
 }
