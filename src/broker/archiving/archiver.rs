@@ -354,8 +354,7 @@ impl Archiver {
         let behind = base::Behind { log_from: None, gap, earlier_gap_at: place.gap_at, in_place_of: None };
         let term = place.term;
         let write = Box::pin(async move {
-            // Never closed.
-            let _turn = self.gaps.acquire().await;
+            let _turn = base::turn(&self.gaps, group, term).await?;
             base::write(&self.contact, (group, term), behind, |_| self.gets_on()).await
         });
         let (base, _) = match gap.map(|gap| GapNote { gap, committed: group.applied() }) {
@@ -388,8 +387,8 @@ impl Archiver {
 
     /// Makes a base of a group while its log goes on.
     pub(crate) async fn renew_base<M: Machine>(&self, group: &Group<M>) {
-        // Never closed.
-        let _turn = self.renewals.acquire().await;
+        let term = group.leadership().borrow().term;
+        let Ok(_turn) = base::turn(&self.renewals, group, term).await else { return };
         // Looked at only now: where there was a gap one was made meanwhile, and the log goes on behind that.
         let place = self.places().get(&group.id()).filter(|place| place.wants_base()).cloned();
         let Some(place) = place else { return };

@@ -4,16 +4,21 @@ use std::time::Duration;
 
 use ferrymq_archive::{Archive, ArchiveError, Base, Gap, Put, StateDigest, Trouble};
 use ferrymq_replication::{Base as State, Group, Machine};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{ArchivingError, contact::Contact};
 
 /// Bytes of a part.
 const PART_BYTES: usize = 2 << 20;
 /// How long a part is tried again that the archive does not take, and how often. Without it all before would be in vain, and
-/// a large base would need hours in which nothing at all goes wrong.
+/// a large base would need hours in which nothing at all goes wrong. A majority is waited for as long.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// How long a turn is kept for a group whose majority does not answer, while nothing of its base is written yet.
+const TURN_KEPT: Duration = Duration::from_secs(5);
 
 /// Where the log goes on behind a base.
 #[derive(Default)]
@@ -26,6 +31,24 @@ pub(super) struct Behind {
     pub(super) earlier_gap_at: Option<u64>,
     /// The last base, where that does not serve and may be at the same index.
     pub(super) in_place_of: Option<String>,
+}
+
+/// Waits for a turn at writing a base of a group that this node leads in this term, and for a majority. Without one no base is
+/// finished, and a leader may go on for days so: it holds up no other group meanwhile, and writes nothing in vain.
+pub(super) async fn turn<'a, M: Machine>(
+    turns: &'a Semaphore,
+    group: &Group<M>,
+    term: u64,
+) -> Result<Option<SemaphorePermit<'a>>, ArchivingError> {
+    loop {
+        until_caught_up(group, term).await?;
+        // Never closed.
+        let turn = turns.acquire().await.ok();
+        // That may have taken hours.
+        if let Ok(answered) = timeout(TURN_KEPT, committed_now(group, term)).await {
+            return answered.map(|_| turn);
+        }
+    }
 }
 
 /// Writes a base of a group that this node leads in this term, and tells how many bytes that is so far. Gives it, and the
@@ -123,7 +146,7 @@ async fn write_parts<M: Machine>(
         return Err(error.into());
     }
     // Who is cut off takes itself for the leader until it hears of another one.
-    committed_now(group, leading).await?;
+    in_time(number, committed_now(group, leading)).await?;
     patiently(contact, 0, || archive.put_base(&base)).await?;
     tracing::info!(shard = number, index, bytes, ?gap, "a base is in the archive");
     Ok((base, digest.finish()))
@@ -154,8 +177,21 @@ async fn committed_now<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, A
     }
 }
 
-/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
+/// Gives up what takes a majority of a group, where there is none for long: others wait for the turn of who waits here.
+async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingError>>) -> Result<u64, ArchivingError> {
+    timeout(PATIENCE, asked).await.map_err(|_| {
+        tracing::warn!(shard = group, "a base, or a step of a backup, is given up: no majority of the mirrors follows");
+        ArchivingError::NoMajority(group)
+    })?
+}
+
+/// As [`until_caught_up`], for no longer than [`PATIENCE`].
 pub(super) async fn catch_up<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
+    in_time(group.id(), until_caught_up(group, term)).await
+}
+
+/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
+async fn until_caught_up<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
     let index = committed_now(group, term).await?;
     let mut leadership = group.leadership();
     let stopped = || ArchivingError::NotLeader(group.id());

@@ -131,6 +131,9 @@ pub(crate) enum ArchivingError {
     /// It is another one's to archive.
     #[error("another broker leads shard {0} now")]
     NotLeader(u32),
+    /// Whether it is still this node's to archive is not known. That says nothing of the archive.
+    #[error("no majority of the mirrors of shard {0} follows its leader: bring back the brokers that are away")]
+    NoMajority(u32),
     /// Something else is in the place of what is to be archived.
     #[error(transparent)]
     Astray(#[from] Astray),
