@@ -217,6 +217,36 @@ async fn what_a_program_publishes_to_ferrymq_after_a_stop_is_not_taken_for_moved
     assert!(!end.contains("twice"), "{end}");
 }
 
+#[tokio::test]
+async fn a_queue_that_is_too_deep_to_be_read_in_ferrymq_is_moved_after_a_stop_and_is_not_verified() {
+    // An address may have one delivery unsettled for each 2 KiB of that, and some 2,000 more.
+    const DEEP: u32 = 72_000;
+    let shop = small_shop().replace("replicas: 1", "replicas: 1, config: {memoryHighWater: 128Mi}");
+    let (rabbit, home) = (Rabbit::with("deep"), Home::with(&shop));
+    let _dev = home.start();
+    let (_from, from) = rabbit.channel().await;
+    for queue in ["paid", "sent"] {
+        goods::declare(&from, queue, "classic").await;
+    }
+    goods::put(&from, "sent", 0..5).await;
+    Import::new(&rabbit, &home).succeeds(&["--definitions-only"]);
+    let (_to, to) = rabbit::channel(&home.uri()).await;
+    goods::put(&to, "paid", 0..u64::from(DEEP)).await;
+    let import = stopped_as_it_publishes(&rabbit, &home, 1..4).await;
+    goods::wait_for(&rabbit.uri(), "paid", 3).await;
+    // As where one of the three was stored.
+    goods::put(&to, "paid", 2..3).await;
+    let output = import.end(&["--verify", "--patience", "3"]);
+    let (end, said) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(said.contains("could not be read beyond its first"), "{end}{said}");
+    for part in ["paid: up to 3 messages may be there twice", "paid: NOT verified: it could not be read to its end"] {
+        assert!(end.contains(part), "{part}: {end}{said}");
+    }
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(row(&end, "sent"), ["5", "5", "0", "0", "5", "yes"], "{end}");
+    goods::wait_for(&home.uri(), "paid", DEEP + 4).await;
+}
+
 /// A queue `paid` with one message of 100 kB, which is dropped when it is given back more than `limit` times.
 async fn frail(rabbit: &Rabbit, limit: i32) {
     let (_connection, channel) = rabbit.channel().await;

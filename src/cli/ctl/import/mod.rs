@@ -65,7 +65,7 @@ use self::{
     side::Endpoint,
     state::{Folder, Move, Reached},
     totals::Totals,
-    walk::walk,
+    walk::{CUT_SHORT, walk},
     window::Window,
 };
 use super::Answer;
@@ -226,6 +226,13 @@ async fn verify(errand: &Errand, to: &Link, reached: &Reached, now: Count) -> Re
     all_there(to, &reached.queue, expected).await?;
     if found.holds(reached) {
         return Ok(String::new());
+    }
+    if found.messages < expected {
+        return Ok(format!(
+            "it could not be read to its end, but only {} of {expected} messages. {CUT_SHORT}; unless something was \
+             consumed meanwhile, raise that mark and run this again, or do without --verify",
+            found.messages
+        ));
     }
     Ok(format!(
         "what FerryMQ has behind the first {} messages has the digest {}, and what was read from RabbitMQ {}; was something \

@@ -25,7 +25,7 @@ use super::{
     reader::Reader,
     state::{Reached, Stage},
     totals::Totals,
-    walk::walk,
+    walk::{CUT_SHORT, walk},
     window::Window,
     writer::Writer,
 };
@@ -175,18 +175,22 @@ impl Mover<'_> {
             self.reached.doubled += taken;
             return Ok(Vec::new());
         }
+        let mut why = "is in use".to_owned();
         if now.consumers == 0 && now.messages > confirmed {
             let window = Window::new(self.errand.window, 0);
             let found = walk(self.to, &self.reached, self.errand.user(), window, count).await?;
             if found.holds(&self.reached) {
-                // Where messages of others came in between, as many of these may be behind what was read.
+                // Where messages of others came in between, or reading stalled, as many of these may be behind what was read.
                 let not_found = count.saturating_sub(u64::try_from(found.behind.len()).unwrap_or(u64::MAX));
                 self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages) + taken);
                 return Ok(found.behind);
             }
+            if found.messages < confirmed {
+                why = format!("could not be read beyond its first {} messages ({CUT_SHORT})", found.messages);
+            }
         }
         let line = format!(
-            "queue '{queue}' in FerryMQ is in use, so that up to {count} messages cannot be told from those that are there: \
+            "queue '{queue}' in FerryMQ {why}, so that up to {count} messages cannot be told from those that are there: \
              they may come twice"
         );
         self.errand.progress.say(&line);

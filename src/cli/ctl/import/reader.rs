@@ -25,6 +25,7 @@ pub(super) struct Reader<'a> {
     channel: Channel,
     queue: &'a str,
     slices: u64,
+    is_stalled: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -32,7 +33,7 @@ impl<'a> Reader<'a> {
     ///
     /// Where the connection is lost.
     pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
-        Ok(Self { link, channel: link.channel().await?, queue, slices: 0 })
+        Ok(Self { link, channel: link.channel().await?, queue, slices: 0, is_stalled: false })
     }
 
     /// The channel that deliveries are settled on.
@@ -40,12 +41,19 @@ impl<'a> Reader<'a> {
         &self.channel
     }
 
-    /// The next messages; fewer than `most` only where there are no more. Each is shown to `note` as it comes.
+    /// Whether FerryMQ has more messages and handed out none within the link's patience, as it does where it has no memory
+    /// for more that are not settled.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled
+    }
+
+    /// The next messages; fewer than `most` only where there are no more, or it [is stalled](Self::is_stalled). Each is shown
+    /// to `note` as it comes.
     ///
     /// # Errors
     ///
-    /// Where the connection is lost, reading is refused, a message cannot be read, or there are messages and none comes;
-    /// those of `note`.
+    /// Where the connection is lost, reading is refused, a message cannot be read, or RabbitMQ has messages and none
+    /// comes; those of `note`.
     pub(super) async fn slice(
         &mut self,
         most: u16,
@@ -89,6 +97,10 @@ impl<'a> Reader<'a> {
                         break;
                     }
                     if last.elapsed() >= self.link.patience {
+                        if self.link.side == Side::FerryMq {
+                            self.is_stalled = true;
+                            break;
+                        }
                         return Err(if is_answered { self.nothing_comes() } else { self.link.no_leader(self.queue) });
                     }
                 }

@@ -5,6 +5,10 @@ use super::{
     writer::may_be_imported,
 };
 
+/// Why fewer messages are read than a queue has.
+pub(super) const CUT_SHORT: &str = "FerryMQ hands out only as many messages that are not acknowledged as it has memory for: one \
+                                    for each 2 KiB of spec.config.memoryHighWater, and fewer while memory is short";
+
 /// What was found behind the messages that were there before.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Found {
@@ -23,7 +27,8 @@ impl Found {
     }
 }
 
-/// Reads all messages of a queue, `most_behind` of which are told one by one.
+/// Reads the messages of a queue, `most_behind` of which are told one by one. As none is settled, FerryMQ may hand out only
+/// the first ones of a deep queue: [`Found::messages`] says how many.
 ///
 /// # Errors
 ///
@@ -39,7 +44,7 @@ pub(super) async fn walk(
     let mut found = Found { messages: 0, digest: Digest::default(), behind: Vec::new() };
     let end = reached.there_before + reached.moved;
     let last = end + most_behind;
-    while found.messages < last {
+    while found.messages < last && !reader.is_stalled() {
         let most = u16::try_from(last - found.messages).unwrap_or(u16::MAX).min(window.size());
         let slice = reader.slice(most, |_| Ok(())).await?;
         if slice.is_empty() {
