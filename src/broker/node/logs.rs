@@ -218,7 +218,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::{cell::OnceCell, collections::BTreeSet};
 
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_is_trimmed_while_the_removal_of_another_shard_waits_for_a_full_disk() {
+    async fn a_log_is_trimmed_and_requests_are_sent_again_while_the_removal_of_another_shard_waits_for_a_full_disk() {
         let disk = SimulatedDisk::new(1);
         let (node, queue, _) = leader_with(settings(&disk)).await;
         overfill(&node, &queue).await;
@@ -271,6 +271,17 @@ mod tests {
         node.spawn(async move { current.stay_current().await });
         node.spawn(node.clone().keep_up());
         until(|| node.replica(replaced).is_none() && !outbox.is_idle()).await;
+        // When the oldest request was sent last. With so much on its way, to ask sends nothing.
+        let last_sent = || {
+            let oldest = OnceCell::new();
+            outbox.nudge(node.as_ref(), usize::MAX, |sent| {
+                oldest.get_or_init(|| sent);
+                false
+            });
+            oldest.into_inner().unwrap()
+        };
+        let first = last_sent();
+        until(|| last_sent() > first).await;
         assert!(node.store.holds(replaced), "its removal waits for the disk");
         disk.mend();
     }

@@ -167,7 +167,7 @@ impl Inner {
     /// Puts right what is not, until the node stops: a few times a second, and as soon as nodes or shards change. However much
     /// clients declare, that is no reason.
     pub(super) async fn keep_up(self: Arc<Self>) {
-        self.spawn(self.clone().keep_making_room());
+        self.spawn(self.clone().keep_up_without_waiting());
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Some(open) = self.catalogue.get() else { return };
@@ -181,7 +181,8 @@ impl Inner {
                 biased;
                 _ = often.tick() => {}
                 changed = applied.changed() => match changed {
-                    Ok(()) if self.is_placed_anew(&mut placement) => {}
+                    // A shard may be noted to have begun: requests at other nodes wait to hear who leads it.
+                    Ok(()) if self.is_placed_anew(&mut placement) => self.tell_all_leads(),
                     Ok(()) => continue,
                     Err(_) => return,
                 },
@@ -194,9 +195,6 @@ impl Inner {
             self.open_replicas(&mut not_opened).await;
             self.set_clocks();
             self.keep_members();
-            self.nudge_leaders();
-            self.tell_all_leads();
-            self.update_blocked();
             if seldom.elapsed() >= SOMETIMES {
                 self.let_go_of_lost_shards().await;
                 // From here on: who is lost is told by two looks, which must be so far apart however long the disk took.
@@ -213,9 +211,10 @@ impl Inner {
         }
     }
 
-    /// Lets go of messages that are to be kept no more, until the node stops. It waits for nothing: on a full disk the other steps
-    /// may wait for just the room that this makes, as a shard commits without its leader's disk.
-    async fn keep_making_room(self: Arc<Self>) {
+    /// Lets go of messages that are to be kept no more, sends again what was lost, and tells what this node leads and lacks, until
+    /// the node stops. It waits for nothing: on a full disk the other steps may wait for just the room that this makes, as a shard
+    /// commits without its leader's disk, and shards that others lead do not need this one's at all.
+    async fn keep_up_without_waiting(self: Arc<Self>) {
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut trimmed, mut trimming, mut has_more_to_trim) = (Instant::now(), BTreeMap::new(), false);
@@ -226,6 +225,9 @@ impl Inner {
                 trimmed = Instant::now();
                 has_more_to_trim = self.trim_logs(&mut trimming);
             }
+            self.nudge_leaders();
+            self.tell_all_leads();
+            self.update_blocked();
             often.tick().await;
         }
     }
