@@ -11,7 +11,7 @@ use super::{
     Catalogue,
     apply::{denied, exchange_differs, no_virtual_host},
     command::{Answer, Denied, KindName},
-    records::{BindingRecord, ExchangeRecord, TopicBindingSpec, TopicRecord, TopicSpec},
+    records::{BindingRecord, ExchangeRecord, QueueRecord, TopicBindingSpec, TopicRecord, TopicSpec},
 };
 
 /// The most queues of a topic, and the most that it is bound to: each of the queues is bound to each of those.
@@ -160,14 +160,15 @@ impl Catalogue {
     /// shows.
     pub(crate) fn own_queues(&self, topic: &TopicSpec) -> Vec<String> {
         let owners = self.other_owners(topic);
-        let is_as_declared = |name: &str| {
-            self.queue(&topic.virtual_host, name).is_some_and(|queue| {
-                let is_log = self.logs.queues.contains_key(&queue.id);
-                queue.durable && !queue.auto_delete && queue.exclusive.is_none() && !is_log
-            })
-        };
+        let is_as_declared = |name: &str| self.queue(&topic.virtual_host, name).is_some_and(|it| self.fits_a_topic(it));
         let own = topic.queues.iter().filter(|queue| !owners.contains_key(&queue.name) && is_as_declared(&queue.name));
         own.map(|queue| queue.name.clone()).collect()
+    }
+
+    /// Whether a queue is of the kind that a topic makes, and adopts.
+    fn fits_a_topic(&self, queue: &QueueRecord) -> bool {
+        let is_log = self.logs.queues.contains_key(&queue.id);
+        queue.durable && !queue.auto_delete && queue.exclusive.is_none() && !is_log
     }
 
     /// The bindings that there are of these of a topic's own queues to other exchanges, as the topic declares them.
@@ -245,8 +246,12 @@ impl Catalogue {
             Some(_) => {}
         }
         for queue in &topic.queues {
-            if self.queue(host, &queue.name).is_none() {
-                note(format_args!("queue {} is missing", queue.name));
+            match self.queue(host, &queue.name) {
+                None => note(format_args!("queue {} is missing", queue.name)),
+                Some(current) if !self.fits_a_topic(current) => {
+                    note(format_args!("queue {} is another one", queue.name))
+                }
+                Some(_) => {}
             }
         }
         for partition in self.missing_partitions(topic) {
@@ -358,6 +363,37 @@ mod tests {
         assert_eq!(catalogue.drift(&spec), "queue paid is not bound to life by 'paid.*'");
         declare(&mut catalogue, &spec);
         assert_eq!(catalogue.drift(&spec), "");
+    }
+
+    #[test]
+    fn another_kind_of_queue_in_the_place_of_a_topics_is_drift_until_it_is_deleted() {
+        let (host, name) = (|| "/".to_owned(), || "paid".to_owned());
+        let queue = |durable, auto_delete| Command::DeclareQueue {
+            virtual_host: host(),
+            name: name(),
+            durable,
+            auto_delete,
+            exclusive: None,
+            mirrors: None,
+        };
+        let log =
+            Command::DeclareLog { virtual_host: host(), name: name(), mirrors: None, retention: Retention::default() };
+        let delete = || Command::DeleteQueue { virtual_host: host(), name: name(), id: None };
+        let mut catalogue = formed();
+        let spec = topic("first", "paid", &["paid.*"]);
+        declare(&mut catalogue, &spec);
+        for instead in [queue(true, true), queue(false, false), log] {
+            catalogue.apply(delete());
+            catalogue.apply(instead);
+            let binding = BindingRecord { exchange: "life".into(), queue: name(), key: "paid.*".into() };
+            catalogue.apply(Command::Bind { virtual_host: host(), binding });
+            let refused = declare(&mut catalogue, &spec);
+            assert!(matches!(refused, Answer::Denied(Denied::Inequivalent { .. })), "{refused:?}");
+            assert_eq!(catalogue.drift(&spec), "queue paid is another one");
+            catalogue.apply(delete());
+            declare(&mut catalogue, &spec);
+            assert_eq!(catalogue.drift(&spec), "");
+        }
     }
 
     #[test]
