@@ -67,6 +67,12 @@ impl<M: Machine> Group<M> {
         let text = |error: ferrymq_wire::Malformed| error.to_string();
         let vote = codec::take_vote(&mut from).map_err(text)?;
         let meta = codec::take_snapshot_meta(&mut from).map_err(text)?;
+        // Before it takes the place of what the next leader sends. Only by a later term: openraft takes every answer for
+        // success whose vote is not above the sender's.
+        let own = self.log.index().vote();
+        if let Some(later) = own.filter(|own| own.leader_id.term > vote.leader_id.term) {
+            return Ok(self.answer_to_piece(&later));
+        }
         let mut answer = vote;
         let piece = from.u8("piece").map_err(text)?;
         self.incoming().admit(vote, meta.last_log_id, piece == network::SNAPSHOT_BEGINS)?;
@@ -105,12 +111,17 @@ impl<M: Machine> Group<M> {
             }
             kind => return Err(format!("piece {kind} of a snapshot is unknown; is another node of a newer version?")),
         }
+        Ok(self.answer_to_piece(&answer))
+    }
+
+    /// The sender goes on only where the vote is its own.
+    fn answer_to_piece(&self, vote: &Vote) -> Bytes {
         // What was purged here was applied here: what is needed of it is kept here.
         let purged = self.log.index().purged().map_or(0, |id| id.index);
         let mut out = BytesMut::with_capacity(25);
-        codec::put_vote(&mut out, &answer);
+        codec::put_vote(&mut out, vote);
         out.write_u64(self.incoming().entries_to().max(purged));
-        Ok(out.freeze())
+        out.freeze()
     }
 
     /// A snapshot begins to come in.

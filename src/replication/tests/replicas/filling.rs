@@ -11,7 +11,7 @@ use ferrymq_replication::Group;
 use ferrymq_testkit::SimulatedDisk;
 use tokio::{sync::RwLockWriteGuard, task::yield_now};
 
-use super::{Cluster, Memory, Wire, in_time, open_on, words_of};
+use super::{Cluster, Memory, Wire, heartbeat, in_time, open_on, piece, words_of};
 
 /// Returns when the group says that it has applied it; gives its entry.
 async fn say(group: &Group<Memory>, word: Bytes) -> u64 {
@@ -121,6 +121,24 @@ async fn a_replica_in_its_last_segment_gets_a_later_state_where_the_last_one_doe
             yield_now().await;
         }
         assert_eq!(words_of(&filled), Some(vec![Bytes::from_static(b"x")]));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sender_that_leads_no_more_is_told_the_later_term_and_does_not_disturb_the_next_snapshot() {
+    in_time(async {
+        let disk = Arc::new(SimulatedDisk::new(1));
+        let (filled, _store) = open_on(disk, 1, Path::new("/data"), Arc::default(), |_| ()).await;
+        filled.handle(piece(1, None)).await.unwrap();
+        filled.handle(heartbeat(2)).await.unwrap();
+        filled.handle(piece(2, None)).await.unwrap();
+        for entry in [None, Some(7)] {
+            let answer = filled.handle(piece(1, entry)).await.unwrap();
+            assert!(answer.starts_with(&2_u64.to_le_bytes()), "its vote is of the later term");
+        }
+        let answer = filled.handle(piece(2, Some(1))).await.expect("the later snapshot is still awaited");
+        assert!(answer.ends_with(&1_u64.to_le_bytes()), "nothing was taken of the earlier one");
     })
     .await;
 }

@@ -12,7 +12,7 @@ use ferrymq_replication::{Group, GroupId, Store, Timing};
 use ferrymq_testkit::SimulatedDisk;
 use ferrymq_wire::Write as _;
 
-use super::{Cluster, From, in_time, memory::Memory};
+use super::{Cluster, From, heartbeat, in_time, memory::Memory};
 
 const SEGMENT_BYTES: u64 = 2 << 20;
 
@@ -192,19 +192,11 @@ async fn a_state_that_stops_coming_goes_once_another_leads_or_the_replica_is_clo
         group.upkeep(0).await.unwrap();
         assert!(incoming(), "the rest may come");
 
-        // Node 3 leads in the next term.
-        let mut heartbeat = BytesMut::new();
-        heartbeat.write_u8(1);
-        heartbeat.write_u64(10);
-        heartbeat.write_u64(3);
-        heartbeat.write_u8(1);
-        // No entry before, none committed, and no entries.
-        heartbeat.extend_from_slice(&[0; 6]);
-        group.handle(heartbeat.freeze()).await.unwrap();
+        group.handle(heartbeat(10)).await.unwrap();
         group.upkeep(0).await.unwrap();
         assert!(!incoming());
 
-        group.handle(piece(None)).await.unwrap();
+        group.handle(super::piece(10, None)).await.unwrap();
         assert!(incoming());
         group.stop().await;
         group.close().await;
