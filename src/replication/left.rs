@@ -16,6 +16,8 @@ use crate::{
 
 /// The last entries of a log that are looked at for a command: those of the log itself say nothing of the time.
 const LOOKED_AT: u64 = 64;
+/// How often a snapshot and the log behind it are read, where that log is purged meanwhile.
+const READS: usize = 8;
 /// Terms that a replica leaves out when it goes on alone. Others that are left keep their votes, and may have heard of leaders
 /// that it has missed: they would never follow it in the term of one of those.
 const TERMS_LEFT_OUT: u64 = 1 << 20;
@@ -26,26 +28,22 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     ///
-    /// The disk failed, or what is on it makes no sense.
+    /// The disk failed, or what is on it makes no sense; or later snapshots came again and again while it was read.
     pub async fn with_all(&self, mut machine: M) -> io::Result<M> {
         let (log, file) = (self.log.clone(), self.snapshot_file().clone());
         blocking(move || {
-            let mut next = 0;
-            if let Some(saved) = file.read().map_err(io::Error::other)? {
-                machine.restore(&mut StateReader::new(saved.snapshot)).map_err(io::Error::other)?;
-                next = saved.meta.last_log_id.map_or(0, |last| last.index + 1);
-            }
-            let (first, end) = log.index().range();
-            for index in next.max(first)..end {
-                let position = log.index().slot(index).map(|slot| slot.position);
-                let entry = position.map(|position| log.read_at(index, position)).transpose()?.flatten();
-                let Some(entry) = entry else { break };
-                if let Payload::Normal(command) = entry.payload {
-                    let at = Applied { index, term: entry.log_id.leader_id.term, time: command.time };
-                    machine.apply(at, command.bytes, &mut Vec::new());
+            // A log is purged only as far as a snapshot goes that is on the disk: the next read finds what is missed.
+            for _ in 0..READS {
+                let mut next = 0;
+                if let Some(saved) = file.read().map_err(io::Error::other)? {
+                    machine.restore(&mut StateReader::new(saved.snapshot)).map_err(io::Error::other)?;
+                    next = saved.meta.last_log_id.map_or(0, |last| last.index + 1);
+                }
+                if log.apply_from(next, &mut machine)? {
+                    return Ok(machine);
                 }
             }
-            Ok(machine)
+            Err(io::Error::other("the log was purged each time while it was read; try again"))
         })
         .await
     }
@@ -79,6 +77,22 @@ impl<M: Machine> Group<M> {
 }
 
 impl GroupLog {
+    /// Applies its entries from this one on, and gives whether those were all: not where one of them is purged. Blocks.
+    fn apply_from(&self, next: u64, machine: &mut impl Machine) -> io::Result<bool> {
+        let (_, end) = self.index().range();
+        for index in next..end {
+            let position = self.index().slot(index).map(|slot| slot.position);
+            let entry = position.map(|position| self.read_at(index, position)).transpose()?.flatten();
+            // One that is not purged was cut off: the log ends there.
+            let Some(entry) = entry else { return Ok(self.index().purged().is_none_or(|last| last.index < index)) };
+            if let Payload::Normal(command) = entry.payload {
+                let at = Applied { index, term: entry.log_id.leader_id.term, time: command.time };
+                machine.apply(at, command.bytes, &mut Vec::new());
+            }
+        }
+        Ok(true)
+    }
+
     /// When the last command in it was taken, in milliseconds since 1970; none where there is none. Blocks.
     pub(crate) fn last_time(&self) -> io::Result<Option<u64>> {
         let (first, next) = self.index().range();
