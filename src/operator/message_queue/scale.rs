@@ -188,7 +188,12 @@ fn step(wanted: u32, view: &ClusterStatus) -> Option<Step> {
     if let Some(node) = view.nodes.iter().find(|node| node.ordinal < wanted && node.draining) {
         return Some(Step::Tell { ordinal: node.ordinal, draining: false });
     }
-    let mut surplus: Vec<&NodeView> = view.nodes.iter().filter(|node| node.ordinal >= wanted).collect();
+    take_out(wanted, view)
+}
+
+/// What comes next about the members beyond so many brokers.
+pub(super) fn take_out(brokers: u32, view: &ClusterStatus) -> Option<Step> {
+    let mut surplus: Vec<&NodeView> = view.nodes.iter().filter(|node| node.ordinal >= brokers).collect();
     surplus.sort_by_key(|node| std::cmp::Reverse(node.ordinal));
     // All at once: what moves off the last one must not go to one that is to go as well.
     if let Some(node) = surplus.iter().find(|node| !node.draining) {

@@ -12,7 +12,7 @@ use kube::ResourceExt;
 use crate::{
     message_queue::{
         dereference::Observed,
-        scale::{Step, is_emptied, most_mirrors, pods_for},
+        scale::{Step, is_emptied, most_mirrors, pods_for, take_out},
         trial::CLAIM_GOES,
         volumes::{self, Size},
     },
@@ -66,10 +66,15 @@ pub(crate) fn next(
     if template_size(observed).is_some_and(|template| template != size.bytes) {
         return Some((wanted, Step::Retemplate));
     }
-    // One that was to go is the help that is needed: it goes afterwards.
+    // One that was to go is the help that is needed: it goes afterwards. One that does not answer is none: it goes now, as in
+    // any other scale-down, and a new one comes.
     let goes = view.nodes.iter().find(|node| node.draining && (wanted..brokers).contains(&node.ordinal));
     if let Some(node) = goes {
-        return Some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
+        return node.reachable.then_some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
+    }
+    // Also while one is being emptied, whose share may be on its way to the one that is away.
+    if is_held_up_by_surplus(brokers, view) && no_room_meanwhile(brokers, observed, &size, members).is_none() {
+        return take_out(brokers, view).map(|step| (brokers, step));
     }
     let all_in = (0..brokers).all(|ordinal| members.contains(&ordinal));
     if let Some(ordinal) = draining(view, wanted) {
@@ -83,6 +88,13 @@ pub(crate) fn next(
         None => Step::Await(format!("{} wait until every shard has all of its mirrors", volumes_of(cluster, &large))),
     };
     Some((brokers, step))
+}
+
+/// Whether so many brokers are all there to take the share of a member beyond them that is away. That one goes first, as shards
+/// may never have all of their mirrors with it. Never the one that helps out: it would be emptied and filled at each restart.
+fn is_held_up_by_surplus(brokers: u32, view: &ClusterStatus) -> bool {
+    let answers = |ordinal: u32| view.nodes.iter().any(|node| node.ordinal == ordinal && node.reachable);
+    (0..brokers).all(answers) && view.nodes.iter().any(|node| node.ordinal >= brokers && !node.reachable)
 }
 
 /// The broker that is emptied to get a smaller volume.
@@ -337,6 +349,47 @@ mod tests {
         // From four brokers to three a moment ago; now volumes are to be smaller, too.
         let four = [THREE.as_slice(), &[(3, 0, true)]].concat();
         assert_eq!(decided(&observed("1Gi", &four)), (4, Step::Tell { ordinal: 3, draining: false }));
+    }
+
+    /// These of the members do not answer, and a shard lacks a mirror.
+    fn without(away: &[u32], mut observed: Observed) -> Observed {
+        let seen = observed.view.as_mut().unwrap();
+        seen.shards.push(shard(2, &[1, 2, 3], &[1, 2]));
+        for node in &mut seen.nodes {
+            node.reachable = !away.contains(&node.ordinal);
+        }
+        observed
+    }
+
+    #[test]
+    fn who_is_to_go_and_does_not_answer_goes_before_volumes_are_replaced() {
+        let begins = Step::Tell { ordinal: 4, draining: true };
+        for replicas in [3, 4] {
+            let cluster = cluster(&format!("{{replicas: {replicas}, storage: {{size: 1Gi}}}}"));
+            let step = |away: &[u32], third: (u32, u32, bool), fifth: (u32, u32, bool)| {
+                let members = [(0, 9, false), (1, 9, false), third, (3, 9, false), fifth];
+                decide(&cluster, &without(away, observed("1Gi", &members))).step
+            };
+            assert_eq!(step(&[4], (2, 9, false), (4, 9, false)), begins);
+            assert_eq!(step(&[4], (2, 4, true), (4, 9, false)), begins);
+            assert_eq!(step(&[4], (2, 9, false), (4, 5, true)), Step::Wait(vec![(4, 5)]));
+            assert_eq!(step(&[4], (2, 9, false), (4, 0, true)), Step::Remove(4));
+            assert!(matches!(step(&[], (2, 9, false), (4, 5, true)), Step::Await(_)), "it is not filled again");
+            assert!(matches!(step(&[3, 4], (2, 9, false), (4, 9, false)), Step::Await(_)), "its share has no place");
+        }
+        let mut full = without(&[4], filled(5, 600));
+        full.view.as_mut().unwrap().nodes.get_mut(2).unwrap().draining = true;
+        assert_eq!(decided(&full), (5, Step::Wait(vec![(2, 9)])), "three would have 1000 MiB each");
+    }
+
+    #[test]
+    fn who_does_not_answer_is_not_kept_to_help_out_and_a_helper_that_restarts_is_not_emptied() {
+        let step = |fourth: (u32, u32, bool)| {
+            decided(&without(&[3], observed("1Gi", &[THREE.as_slice(), &[fourth]].concat())))
+        };
+        assert_eq!(step((3, 5, true)), (4, Step::Wait(vec![(3, 5)])));
+        assert_eq!(step((3, 0, true)), (4, Step::Remove(3)));
+        assert!(matches!(step((3, 9, false)), (4, Step::Await(_))));
     }
 
     #[test]
