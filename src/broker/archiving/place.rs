@@ -21,6 +21,8 @@ pub(super) const PART_BYTES: usize = 2 << 20;
 const BASE_AFTER_BYTES: u64 = 1 << 30;
 /// How long a group is looked at more often after it had enough for a part.
 const BUSY: Duration = Duration::from_secs(1);
+/// How many entries before the last one of the archive are compared at most. Each may be a part of its own, which is read.
+const MOST_BEFORE: u64 = 16;
 
 /// Where the archive of a group ends, and what waits behind that.
 #[derive(Debug, Clone)]
@@ -113,7 +115,8 @@ impl Place {
             last_part = Some(part);
             break;
         }
-        let compared = place.compare(archive, group, (last_base.as_ref(), ends_with_base), last_part.as_ref()).await;
+        let compared =
+            place.compare(archive, group, (last_base.as_ref(), ends_with_base), last_part.as_ref(), &parts).await;
         match compared {
             // What tells the two apart may be let go of before the next leader looks.
             Err(ArchivingError::Astray(astray)) => {
@@ -130,24 +133,28 @@ impl Place {
         }
     }
 
-    /// That nothing says that this group has another history than the last base and the last part of the log. Gives whether it
-    /// is known to have the same.
+    /// That nothing says that this group has another history than the last base and the last part of the log. Gives whether the
+    /// last entry could be compared. `firsts` is where parts begin.
     async fn compare<M: Machine>(
         &self,
         archive: &Archive,
         group: &Group<M>,
         (base, ends_with_base): (Option<&Base>, bool),
         part: Option<&LogPart>,
+        firsts: &[u64],
     ) -> Result<bool, ArchivingError> {
         if let Some(base) = base {
             follows(group, base.index, None).await?;
             if ends_with_base && group.held_from() < self.next {
                 // This replica never heard that it is archived so far.
                 follows_base(archive, group, self.next - 1, self.term_before, base.last_command).await?;
+            } else if part.is_some() {
+                // The log behind it may have no command.
+                follows_command(group, self.next.saturating_sub(1), base.last_command).await?;
             }
         }
         let Some(part) = part else { return Ok(false) };
-        follows(group, part.next().saturating_sub(1), part.entries.last()).await
+        follows_log(archive, group, part, firsts).await
     }
 
     /// Something was archived, whether it can be read or not.
@@ -245,6 +252,50 @@ async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>)
     if is_it(here) { Ok(true) } else { Err(astray.into()) }
 }
 
+/// That this group goes on behind the last part of the log; `firsts` is where parts begin. Gives whether its last entry could
+/// be compared.
+async fn follows_log<M: Machine>(
+    archive: &Archive,
+    group: &Group<M>,
+    part: &LogPart,
+    firsts: &[u64],
+) -> Result<bool, ArchivingError> {
+    let last = part.next().saturating_sub(1);
+    let is_compared = follows(group, last, part.entries.last()).await?;
+    if !is_compared || part.entries.last().is_some_and(|entry| entry.command.is_some()) {
+        return Ok(is_compared);
+    }
+    // What is no command has only a term, and may be the same in another history: so back to the last command.
+    let mut earlier: Option<LogPart> = None;
+    for index in (last.saturating_sub(MOST_BEFORE)..last).rev() {
+        if index < earlier.as_ref().unwrap_or(part).first {
+            let Some(first) = firsts.iter().copied().rfind(|first| *first <= index) else { break };
+            earlier = unless_lost(archive.log_part(group.id(), first).await)?;
+        }
+        let there = earlier.as_ref().unwrap_or(part);
+        let entry = index.checked_sub(there.first).and_then(|at| there.entries.get(usize::try_from(at).ok()?));
+        if !follows(group, index, entry).await? || entry.is_some_and(|entry| entry.command.is_some()) {
+            break;
+        }
+    }
+    Ok(true)
+}
+
+/// That this group has no other entry where a base has its last command, which is given by index and time.
+async fn follows_command<M: Machine>(
+    group: &Group<M>,
+    last: u64,
+    command: Option<(u64, u64)>,
+) -> Result<(), ArchivingError> {
+    let Some((index, time)) = command else { return Ok(()) };
+    // Terms come again where volumes were brought back, and times do not.
+    let here = group.committed(index, 1).await?;
+    if here.first == index && here.entries.first().is_some_and(|here| here.time != time) {
+        return Err(Astray { shard: group.id(), last }.into());
+    }
+    Ok(())
+}
+
 /// That this group goes on behind a base that ends the archive, with this entry of this term.
 async fn follows_base<M: Machine>(
     archive: &Archive,
@@ -258,17 +309,12 @@ async fn follows_base<M: Machine>(
     if here.first == last && here.entries.first().is_some_and(|here| here.term != term) {
         return Err(Astray { shard, last }.into());
     }
-    // Terms come again where volumes were brought back, and times do not.
-    if let Some((index, time)) = last_command {
-        let here = group.committed(index, 1).await?;
-        if here.first == index && here.entries.first().is_some_and(|here| here.time != time) {
-            return Err(Astray { shard, last }.into());
-        }
-    }
+    follows_command(group, last, last_command).await?;
     // Not every base says one: the log before it tells as well, unless it was removed.
-    let Some(first) = archive.log_from(shard, 0).await?.pop() else { return Ok(()) };
+    let firsts = archive.log_from(shard, 0).await?;
+    let Some(first) = firsts.last().copied() else { return Ok(()) };
     let Some(part) = unless_lost(archive.log_part(shard, first).await)? else { return Ok(()) };
-    follows(group, part.next().saturating_sub(1), part.entries.last()).await.map(|_| ())
+    follows_log(archive, group, &part, &firsts).await.map(|_| ())
 }
 
 /// When the last command among these entries was taken, by their times; those that are no commands have none.

@@ -59,3 +59,38 @@ async fn another_history_is_known_to_a_leader_that_has_nothing_left_to_tell_it_b
         group.stop().await;
     }
 }
+
+/// As the entry of an election: it has no time, and terms come again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_history_is_told_behind_a_last_entry_that_is_no_command() {
+    for command_in in ["the last part", "the part before", "a base"] {
+        for is_astray in [false, true] {
+            let directory = TempDir::new().unwrap();
+            let group = group_from_50(&directory).await;
+            let (archive, archiver) = archive_in(&directory);
+            let index = have_applied(&group, Bytes::from_static(b"word")).await;
+            group.repeat_members().await.unwrap();
+            timeout(Duration::from_secs(30), group.wait_until_applied(index + 1)).await.unwrap().unwrap();
+            let here = group.committed(index, 1).await.unwrap().entries.remove(0);
+            let (term, time) = (here.term, here.time + u64::from(is_astray));
+            let (command, blank) =
+                (Entry { term, time, command: here.command }, Entry { term, time: 0, command: None });
+            let parts = match command_in {
+                "the last part" => vec![(index, vec![command, blank])],
+                "the part before" => vec![(index, vec![command]), (index + 1, vec![blank])],
+                _ => {
+                    let base = Base { term, last_command: Some((index, time)), ..base_at(index) };
+                    archive.put_base(&base).await.unwrap();
+                    vec![(index + 1, vec![blank])]
+                }
+            };
+            for (first, entries) in parts {
+                archive.put_log(LogPart { group: 7, first, term_before: term, entries }).await.unwrap();
+            }
+            archiver.step(&group).await;
+            assert_eq!(archiver.astray.of(7, led(&group).1).is_some(), is_astray, "in {command_in}");
+            assert_eq!(archiver.places().contains_key(&7), !is_astray, "in {command_in}");
+            group.stop().await;
+        }
+    }
+}
