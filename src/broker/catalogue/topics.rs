@@ -107,8 +107,12 @@ impl Catalogue {
             if let Some(answer) = self.is_log_instead(&queue.name, current.id) {
                 return Err(Box::new(answer));
             }
-            if !current.durable || current.auto_delete || current.exclusive.is_some() {
-                let what = if current.durable { "auto_delete" } else { "durable" };
+            let unfit = [
+                ("durable", !current.durable),
+                ("auto_delete", current.auto_delete),
+                ("exclusive", current.exclusive.is_some()),
+            ];
+            if let Some((what, _)) = unfit.into_iter().find(|(_, differs)| *differs) {
                 return Err(Box::new(denied(Denied::Inequivalent {
                     kind: KindName::Queue,
                     name: queue.name.clone(),
@@ -283,7 +287,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{Command, NodeRecord, Retention, Routed, TopicQueueSpec, timing::fastest};
+    use crate::catalogue::{Command, NodeRecord, Owner, Retention, Routed, TopicQueueSpec, timing::fastest};
 
     fn formed() -> Catalogue {
         let mut catalogue = Catalogue::default();
@@ -394,6 +398,20 @@ mod tests {
             declare(&mut catalogue, &spec);
             assert_eq!(catalogue.drift(&spec), "");
         }
+    }
+
+    #[test]
+    fn a_topic_is_told_that_a_durable_queue_is_exclusive() {
+        let mut catalogue = formed();
+        catalogue.declare_queue("/", "paid", true, false, Some(Owner { node: 1, run: 1, session: 1 }), None);
+        let why = Denied::Inequivalent {
+            kind: KindName::Queue,
+            name: "paid".into(),
+            argument: "exclusive".into(),
+            received: "false".into(),
+            current: "true".into(),
+        };
+        assert_eq!(declare(&mut catalogue, &topic("first", "paid", &[])), Answer::Denied(why));
     }
 
     #[test]
