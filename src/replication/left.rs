@@ -79,14 +79,21 @@ impl<M: Machine> Group<M> {
 impl GroupLog {
     /// Applies its entries from this one on, and gives whether those were all: not where one of them is purged. Blocks.
     fn apply_from(&self, next: u64, machine: &mut impl Machine) -> io::Result<bool> {
-        let (_, end) = self.index().range();
-        for index in next..end {
-            let position = self.index().slot(index).map(|slot| slot.position);
-            let entry = position.map(|position| self.read_at(index, position)).transpose()?.flatten();
+        // All are looked up at once: another leader's entries may take their places, and do not follow those that were applied.
+        let places: Vec<_> = {
+            let log = self.index();
+            if log.purged().is_some_and(|last| last.index >= next) {
+                return Ok(false);
+            }
+            let (first, end) = log.range();
+            (next.max(first)..end).map_while(|at| log.slot(at).map(|slot| (at, slot.term, slot.position))).collect()
+        };
+        for (index, term, position) in places {
+            let entry = self.read_at(index, position)?.filter(|entry| entry.log_id.leader_id.term == term);
             // One that is not purged was cut off: the log ends there.
             let Some(entry) = entry else { return Ok(self.index().purged().is_none_or(|last| last.index < index)) };
             if let Payload::Normal(command) = entry.payload {
-                let at = Applied { index, term: entry.log_id.leader_id.term, time: command.time };
+                let at = Applied { index, term, time: command.time };
                 machine.apply(at, command.bytes, &mut Vec::new());
             }
         }

@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, Mutex, mpsc},
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ferrymq_journal::Options;
 use ferrymq_replication::{Applied, Group, Machine, State, StateReader, Store, Timing};
 use ferrymq_testkit::SimulatedDisk;
+use ferrymq_wire::Write as _;
 use tokio::{sync::oneshot, task::yield_now};
 
 use super::{From, in_time};
@@ -49,6 +50,39 @@ impl Machine for Counter {
     }
 }
 
+async fn open() -> Arc<Group<Counter>> {
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let store = Store::open(Arc::new(SimulatedDisk::new(1)), PathBuf::from("/data"), options).unwrap();
+    let transport = Arc::new(From { node: 1, wire: Arc::default() });
+    let machine = Arc::new(Mutex::new(Counter::default()));
+    Group::open(1, 1, Arc::new(store), transport, machine, Timing::default()).await.unwrap()
+}
+
+/// Node 2 leads in this term, and sends its log: of each entry the term, and whether it is a command. None is committed.
+fn append(term: u64, entries: [(u64, bool); 3]) -> Bytes {
+    let mut out = BytesMut::new();
+    out.write_u8(1);
+    // The vote.
+    out.write_u64(term);
+    out.write_u64(2);
+    out.write_u8(1);
+    // No entry before, and none committed.
+    out.extend_from_slice(&[0; 2]);
+    out.write_u32(3);
+    for (index, (term, is_command)) in (0..).zip(entries) {
+        let mut entry = BytesMut::new();
+        entry.write_u64(term);
+        entry.write_u8(if is_command { 1 } else { 0 });
+        if is_command {
+            // Its time.
+            entry.write_u64(0);
+        }
+        out.write_u64(index);
+        out.write_bytes(&entry);
+    }
+    out.freeze()
+}
+
 /// Gives the last entry of so many commands.
 async fn count(group: &Group<Counter>, commands: u64) -> u64 {
     let mut last = 0;
@@ -64,11 +98,7 @@ async fn nothing_is_left_out_of_all_that_a_replica_has_where_its_log_is_purged_w
     in_time(async {
         // With a snapshot the purge comes before the log is looked at, without one after its first command.
         for has_snapshot in [true, false] {
-            let options = Options { segment_bytes: 1 << 20, ..Options::default() };
-            let store = Store::open(Arc::new(SimulatedDisk::new(1)), PathBuf::from("/data"), options).unwrap();
-            let transport = Arc::new(From { node: 1, wire: Arc::default() });
-            let machine = Arc::new(Mutex::new(Counter::default()));
-            let group = Group::open(1, 1, Arc::new(store), transport, machine, Timing::default()).await.unwrap();
+            let group = open().await;
             group.initialize(BTreeSet::from([1])).await.unwrap();
             group.leadership().wait_for(|now| now.leading).await.unwrap();
             let first = count(&group, 1).await;
@@ -91,6 +121,24 @@ async fn nothing_is_left_out_of_all_that_a_replica_has_where_its_log_is_purged_w
             let (all, ()) = tokio::join!(group.with_all(Counter { commands: 0, pause: Some((tell, held)) }), purge);
             assert_eq!(all.unwrap().commands, 201, "it has a snapshot: {has_snapshot}");
         }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_that_a_replica_has_is_of_one_history_where_another_leader_replaces_its_log_while_that_is_read() {
+    in_time(async {
+        let group = open().await;
+        group.handle(append(1, [(1, false), (1, true), (1, false)])).await.unwrap();
+        let ((tell, paused), (hold, held)) = (oneshot::channel(), mpsc::channel());
+        let replace = async {
+            paused.await.unwrap();
+            group.handle(append(2, [(1, false), (2, false), (2, true)])).await.unwrap();
+            assert!(group.command(2).is_ok(), "the later leader's command is in the log");
+            drop(hold);
+        };
+        let (all, ()) = tokio::join!(group.with_all(Counter { commands: 0, pause: Some((tell, held)) }), replace);
+        assert_eq!(all.unwrap().commands, 1, "neither leader had both");
     })
     .await;
 }
