@@ -6,14 +6,13 @@ use std::{
     sync::{Arc, Mutex, mpsc},
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use ferrymq_journal::Options;
 use ferrymq_replication::{Applied, Group, Machine, State, StateReader, Store, Timing};
 use ferrymq_testkit::SimulatedDisk;
-use ferrymq_wire::Write as _;
 use tokio::{sync::oneshot, task::yield_now};
 
-use super::{From, in_time};
+use super::{From, append, in_time};
 
 /// Counts its commands.
 #[derive(Default)]
@@ -56,31 +55,6 @@ async fn open() -> Arc<Group<Counter>> {
     let transport = Arc::new(From { node: 1, wire: Arc::default() });
     let machine = Arc::new(Mutex::new(Counter::default()));
     Group::open(1, 1, Arc::new(store), transport, machine, Timing::default()).await.unwrap()
-}
-
-/// Node 2 leads in this term, and sends its log: of each entry the term, and whether it is a command. None is committed.
-fn append(term: u64, entries: [(u64, bool); 3]) -> Bytes {
-    let mut out = BytesMut::new();
-    out.write_u8(1);
-    // The vote.
-    out.write_u64(term);
-    out.write_u64(2);
-    out.write_u8(1);
-    // No entry before, and none committed.
-    out.extend_from_slice(&[0; 2]);
-    out.write_u32(3);
-    for (index, (term, is_command)) in (0..).zip(entries) {
-        let mut entry = BytesMut::new();
-        entry.write_u64(term);
-        entry.write_u8(if is_command { 1 } else { 0 });
-        if is_command {
-            // Its time.
-            entry.write_u64(0);
-        }
-        out.write_u64(index);
-        out.write_bytes(&entry);
-    }
-    out.freeze()
 }
 
 /// Gives the last entry of so many commands.
@@ -129,11 +103,11 @@ async fn nothing_is_left_out_of_all_that_a_replica_has_where_its_log_is_purged_w
 async fn all_that_a_replica_has_is_of_one_history_where_another_leader_replaces_its_log_while_that_is_read() {
     in_time(async {
         let group = open().await;
-        group.handle(append(1, [(1, false), (1, true), (1, false)])).await.unwrap();
+        group.handle(append(1, &[(1, false), (1, true), (1, false)])).await.unwrap();
         let ((tell, paused), (hold, held)) = (oneshot::channel(), mpsc::channel());
         let replace = async {
             paused.await.unwrap();
-            group.handle(append(2, [(1, false), (2, false), (2, true)])).await.unwrap();
+            group.handle(append(2, &[(1, false), (2, false), (2, true)])).await.unwrap();
             assert!(group.command(2).is_ok(), "the later leader's command is in the log");
             drop(hold);
         };
