@@ -44,6 +44,8 @@ pub(crate) struct Archiver {
     places: Mutex<HashMap<u32, Place>>,
     /// Apart from the places, which a step writes back as it has them. Locked behind those where both are.
     backlogs: Mutex<HashMap<u32, Backlog>>,
+    /// When each group's log had a turn last that no pause took from it.
+    served_at: Mutex<HashMap<u32, Instant>>,
     /// Turns of those who archive a log.
     logs: Semaphore,
     /// The turn of who writes a base where there is a gap, which takes as long as that is large: other logs go on meanwhile.
@@ -70,6 +72,7 @@ impl Archiver {
             contact: Contact::new(archive, most_bytes_a_second),
             places: Mutex::default(),
             backlogs: Mutex::default(),
+            served_at: Mutex::default(),
             logs: Semaphore::new(LOGS_AT_A_TIME),
             gaps: Semaphore::new(1),
             renewals: Semaphore::new(1),
@@ -151,6 +154,12 @@ impl Archiver {
         )))
     }
 
+    /// When a group's log was served last, whatever came of it. Steps are to begin in this order: one that fails pauses all that
+    /// are behind it, which must not be the same ones each time.
+    pub(crate) fn served_at(&self, group: u32) -> Option<Instant> {
+        locked(&self.served_at).get(&group).copied()
+    }
+
     /// Archives what is to be archived of a group that this node leads.
     pub(crate) async fn step<M: Machine>(&self, group: &Group<M>) {
         let turn = self.turn().await;
@@ -159,6 +168,7 @@ impl Archiver {
         if !leadership.leading || self.contact.is_pausing() || is_astray() {
             return;
         }
+        locked(&self.served_at).insert(group.id(), Instant::now());
         match self.try_step(group, leadership.term, turn).await {
             // The archive was not asked for anything.
             Ok(false) => {}
@@ -183,9 +193,10 @@ impl Archiver {
         self.contact.note(looked);
     }
 
-    /// So much comes in this group that it is to be looked at more often.
+    /// So much comes in this group that it is to be looked at more often. Not during a pause: it would be first after that,
+    /// and where it is the one that fails, begin the next pause before the others are looked at.
     pub(crate) fn is_busy(&self, group: u32) -> bool {
-        self.places().get(&group).is_some_and(Place::is_busy)
+        !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::is_busy)
     }
 
     /// All of these groups, which this node leads, were looked at.
@@ -203,6 +214,7 @@ impl Archiver {
     pub(crate) fn keep_only(&self, led: &[u32]) {
         self.places().retain(|group, _| led.contains(group));
         locked(&self.backlogs).retain(|group, _| led.contains(group));
+        locked(&self.served_at).retain(|group, _| led.contains(group));
         self.astray.keep_only(led);
     }
 

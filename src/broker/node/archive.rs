@@ -78,6 +78,8 @@ impl Steps {
     }
 
     async fn archive(&mut self, groups: &[Held], archiver: &Arc<Archiver>) {
+        let mut groups: Vec<&Held> = groups.iter().collect();
+        groups.sort_by_cached_key(|held| archiver.served_at(held.id()));
         let mut begun = Vec::new();
         for held in groups {
             let (group, to) = (held.clone(), archiver.clone());
@@ -190,7 +192,62 @@ mod tests {
         sync::atomic::{AtomicU32, Ordering},
     };
 
+    use ferrymq_archive::{Archive, Destination, Place};
+    use ferrymq_replication::Group;
+    use ferrymq_testkit::SimulatedDisk;
+
     use super::*;
+    use crate::{
+        archiving::{ArchiveOpener, Archiving},
+        catalogue::CatalogueMachine,
+        node::{
+            Settings,
+            fixture::{node_with, settings},
+        },
+    };
+
+    /// One thread, as the clock is put ahead.
+    #[tokio::test]
+    async fn shards_whose_archive_cannot_be_read_keep_no_other_one_from_its_turn() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
+        for id in [1, 2] {
+            let stray = directory.path().join(archive.name_of_log(id, 0)).with_file_name("stray");
+            std::fs::create_dir_all(stray.parent().unwrap()).unwrap();
+            std::fs::write(stray, "stray").unwrap();
+        }
+        let archiving = Some(Archiving {
+            archive: ArchiveOpener::new(move || Ok(archive.clone())),
+            cluster: "orders".to_owned(),
+            most_held_bytes: u64::MAX,
+            most_bytes_a_second: None,
+        });
+        let node = node_with(Settings { archiving, ..settings(&SimulatedDisk::new(1)) }).await;
+        let mut led = Vec::new();
+        for id in 1..=3 {
+            let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
+            let (store, timing) = (node.store.clone(), node.settings.timing);
+            let group = Group::open(id, 1, store, node.backstage(), machine, timing).await.unwrap();
+            group.initialize(BTreeSet::from([1])).await.unwrap();
+            let mut leadership = group.leadership();
+            assert!(timeout(Duration::from_secs(30), leadership.wait_for(|now| now.leading)).await.unwrap().is_ok());
+            led.push(Held::Catalogue(group));
+        }
+        let (mut steps, archiver) = (Steps::default(), node.archiver.clone().unwrap());
+        for served in [Vec::new(), vec![3_u32]] {
+            steps.archive(&led, &archiver).await;
+            while let Some(ended) = timeout(Duration::from_secs(30), steps.running.next()).await.unwrap() {
+                steps.under_way.remove(&ended);
+            }
+            let found: Vec<u32> = archiver.to_tell(true).into_iter().map(|(id, _)| id).collect();
+            assert_eq!(found, served);
+            // The pause is over.
+            tokio::time::pause();
+            tokio::time::advance(Duration::from_secs(1)).await;
+            tokio::time::resume();
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_state_that_takes_long_to_archive_holds_up_no_log() {

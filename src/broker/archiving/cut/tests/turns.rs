@@ -1,4 +1,4 @@
-//! Bases of backups wait for their turns.
+//! Logs, and bases of backups, wait for their turns.
 
 use super::*;
 use crate::archiving::ShardBackup;
@@ -24,5 +24,25 @@ async fn no_base_is_begun_for_a_backup_that_nobody_asks_for_any_more() {
     let not_begun = ask("given-up");
     assert!(matches!(&not_begun, ShardBackup::Failed { reason } if reason.contains("not asked")), "{not_begun:?}");
     assert_eq!(ask("given-up"), ShardBackup::Running { progress: 0 }, "who asks again has it begun anew");
+    group.stop().await;
+}
+
+/// One thread, as the clock is stopped.
+#[tokio::test]
+async fn a_shard_in_which_much_comes_is_not_ahead_of_the_others_after_a_pause() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, archiver) = archive_in(&directory);
+    base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    archiver.step(&group).await;
+    for _ in 0..5 {
+        have_applied(&group, vec![b'x'; 250_000].into()).await;
+    }
+    tokio::time::pause();
+    assert!(archiver.places().get_mut(&7).unwrap().has_enough(&group));
+    assert!(archiver.is_busy(7));
+    archiver.contact.note::<()>(Err(ArchivingError::Open("it is away".to_owned())));
+    assert!(!archiver.is_busy(7));
+    tokio::time::resume();
     group.stop().await;
 }
