@@ -100,7 +100,9 @@ impl Archiver {
     fn waits_since(&self) -> Option<Instant> {
         let places = self.places();
         let backlogs = locked(&self.backlogs);
-        let seen = places.iter().filter_map(|(group, place)| backlogs.get(group)?.since(place.next));
+        // All of a group waits as long as it is not known where its archive ends.
+        let next = |group: &u32| places.get(group).map_or(0, |place| place.next);
+        let seen = backlogs.iter().filter_map(|(group, backlog)| backlog.since(next(group)));
         seen.chain(places.values().filter_map(|place| place.waits_since)).min()
     }
 

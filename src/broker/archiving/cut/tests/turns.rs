@@ -46,3 +46,18 @@ async fn a_shard_in_which_much_comes_is_not_ahead_of_the_others_after_a_pause() 
     tokio::time::resume();
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shard_is_behind_until_it_is_known_where_its_archive_ends() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, archiver) = archive_in(&directory);
+    base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let waited = Duration::from_secs(90);
+    archiver.note_applied(7, 50, tokio::time::Instant::now() - waited);
+    assert!(archiver.figures().lag >= waited);
+    // That entry turns out to be archived.
+    archiver.step(&group).await;
+    assert!(archiver.figures().lag < waited);
+    group.stop().await;
+}
