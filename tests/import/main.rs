@@ -205,6 +205,31 @@ async fn what_a_program_may_have_taken_of_the_first_window_is_counted() {
 }
 
 #[tokio::test]
+async fn what_was_stored_before_a_stop_and_is_held_by_a_program_of_rabbitmq_is_counted() {
+    let (rabbit, home) = (Rabbit::with("withheld"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_to, to) = rabbit::channel(&home.uri()).await;
+    let (_from, from) = rabbit.channel().await;
+    goods::declare(&from, "paid", "classic").await;
+    Import::new(&rabbit, &home).succeeds(&["--definitions-only"]);
+    // Of the first window to an empty queue all is counted anyway.
+    goods::put(&to, "paid", 0..1).await;
+    let import = stopped_as_it_publishes(&rabbit, &home, 1..3).await;
+    goods::wait_for(&rabbit.uri(), "paid", 2).await;
+    // As where one of the two was stored.
+    goods::put(&to, "paid", 2..3).await;
+    for _ in 0..2 {
+        assert!(from.basic_get("paid".into(), Default::default()).await.unwrap().is_some());
+    }
+    import.end(&["--patience", "3"]);
+    from.close(200, "given back".into()).await.unwrap();
+    goods::wait_for(&rabbit.uri(), "paid", 2).await;
+    let end = import.succeeds(&[]);
+    assert_eq!(goods::count(&home.uri(), "paid").await, 4, "{end}");
+    assert!(end.contains("up to 1 messages may be there twice"), "{end}");
+}
+
+#[tokio::test]
 async fn what_a_program_publishes_to_ferrymq_after_a_stop_is_not_taken_for_moved() {
     let (rabbit, home) = (Rabbit::with("alike"), Home::with(&small_shop()));
     let _dev = home.start();

@@ -236,7 +236,7 @@ impl Mover<'_> {
             let Reached { queue, moved, .. } = &self.reached;
             may_go_on = may_go_on.and(totals.check_held(self.from, self.reader.channel(), queue, *moved).await);
         }
-        self.reached.known.forget();
+        self.reached.doubled += u64::try_from(self.reached.known.forget()).unwrap_or(u64::MAX);
         self.count_anew();
         self.settled()?;
         self.writer.finish().await?;

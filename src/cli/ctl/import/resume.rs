@@ -43,9 +43,11 @@ impl Known {
         found.map(|at| self.0.remove(at)).is_some()
     }
 
-    /// There are no more messages: what has not come was acknowledged.
-    pub(super) fn forget(&mut self) {
-        self.0.clear();
+    /// There are no more messages. Gives how many have not come, and may come twice: a program has got them, and may give
+    /// them back. They are not waited for any longer, as another message may have the same digest by then.
+    #[must_use]
+    pub(super) fn forget(&mut self) -> usize {
+        std::mem::take(&mut self.0).len()
     }
 }
 
