@@ -125,9 +125,15 @@ impl Folder {
         })?;
         if reached.of != *of || reached.queue != queue {
             let Move { from, to, copy, .. } = &reached.of;
-            let how = if *copy { "a copy" } else { "a move" };
+            let (how, option, doubled) = match copy {
+                true => ("a copy", "with", "all that was copied"),
+                false => ("a move", "without", "up to a window of a move that was stopped"),
+            };
             return Err(wrong(format!(
-                "is about {how} from {from} to {to}; name another folder by --state, one for each"
+                "is about {how} from {from} to {to}. To go on with that, give these addresses, {option} --copy; where the \
+                 same broker has another host or port now, write that in place of the old one in each .json file of this \
+                 folder. For other brokers or virtual hosts, name another folder by --state; between the same ones, \
+                 {doubled} comes twice with another folder, and is not counted"
             )));
         }
         Ok(Some(reached))
@@ -221,6 +227,21 @@ mod tests {
         assert!(told.contains("a move from rabbit:5672 to ferry"), "{told}");
         fs::write(folder.file("q"), "{").unwrap();
         assert!(folder.read(&of("ferry"), "q").unwrap_err().to_string().contains("does not say how far"));
+    }
+
+    #[test]
+    fn at_another_address_it_is_said_what_another_folder_doubles_and_how_to_go_on() {
+        for (copy, doubled) in [(false, "up to a window"), (true, "all that was copied")] {
+            let home = tempfile::tempdir().unwrap();
+            let folder = Folder::open(home.path()).unwrap();
+            let (old, new) = (Move { copy, ..of("ferry:5672") }, Move { copy, ..of("ferry:5673") });
+            folder.write(&Reached::begun(&old, "q", 10, 2), false).unwrap();
+            let told = folder.read(&new, "q").unwrap_err().to_string();
+            assert!(told.contains(doubled) && told.contains("in place of the old one in each .json file"), "{told}");
+            let text = fs::read_to_string(folder.file("q")).unwrap();
+            fs::write(folder.file("q"), text.replace("ferry:5672", "ferry:5673")).unwrap();
+            assert_eq!(folder.read(&new, "q").unwrap(), Some(Reached::begun(&new, "q", 10, 2)));
+        }
     }
 
     #[test]
