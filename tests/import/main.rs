@@ -6,7 +6,7 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs` | the tests |
+//! | `main.rs`, `large.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
@@ -15,6 +15,7 @@
 mod dev;
 mod goods;
 mod import;
+mod large;
 mod rabbit;
 mod wire;
 

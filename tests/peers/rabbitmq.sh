@@ -81,6 +81,8 @@ serve() {
       echo "management.tcp.ip = 127.0.0.1"
       echo "management.tcp.port = $MANAGEMENT"
     fi
+    # As in RabbitMQ 3: more than FerryMQ takes, so that an import can meet such a message.
+    echo "max_message_size = $((128 << 20))"
   } >"$srv/rabbitmq.conf"
   echo "[${PLUGINS// /,}]." >"$srv/enabled_plugins"
   head -c 30 /dev/urandom | base64 | tr -dc 'A-Za-z' >"$srv/.erlang.cookie"

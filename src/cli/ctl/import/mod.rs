@@ -94,7 +94,7 @@ impl Errand {
 }
 
 /// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, a move
-/// leaves something for another run, a message cannot be read, or RabbitMQ may have more than it counts.
+/// leaves something for another run, a message cannot be read or is too large, or RabbitMQ may have more than it counts.
 ///
 /// # Errors
 ///
@@ -157,12 +157,12 @@ async fn messages(
     let (mut done, mut unread) = (Vec::new(), Vec::new());
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
         let reached = match mover::run(errand, links, totals, queue).await {
-            Err(error @ ImportError::Unreadable { .. }) => {
+            Err(error @ (ImportError::Unreadable { .. } | ImportError::TooLarge { .. })) => {
                 // At once as well: no report is printed where another queue fails.
                 let why = error.to_string();
                 errand.progress.say(&why);
                 unread.push(Left { kind: "messages", name: queue.name.clone(), why });
-                // The connection has ended, and RabbitMQ takes back what was read of that slice.
+                // With the connection, which may have ended already, RabbitMQ takes back what was read of that slice.
                 links.forget().await;
                 links.open(errand).await?;
                 continue;
