@@ -101,7 +101,7 @@ async fn say_goodbye<T: AsyncRead + AsyncWrite + Unpin>(
             wire.flush().await?;
             Ok(wire.shut_down().await?)
         }
-        Stop::Unwelcome => Ok(wire.shut_down().await?),
+        Stop::Unwelcome | Stop::CutShort => Ok(wire.shut_down().await?),
         Stop::Gone | Stop::Silent | Stop::Stuck | Stop::Socket(_) => Ok(()),
     }
 }
@@ -157,6 +157,11 @@ fn log(peer: SocketAddr, stop: &Stop) {
     match stop {
         Stop::Exception(exception) => tracing::info!(%peer, "closing a connection: {}", exception.text()),
         Stop::ClosedByClient => tracing::debug!(%peer, "connection closed by its client"),
+        Stop::CutShort => tracing::warn!(
+            %peer,
+            "a client closed its connection, and what it sent before waited too long, as for a full disk: that is dropped, and \
+             the close is not answered"
+        ),
         Stop::Gone => tracing::info!(%peer, "the client closed the socket without closing the connection"),
         Stop::Unwelcome => tracing::info!(%peer, "the client was not let in"),
         Stop::Silent => tracing::info!(%peer, "nothing was heard from the client for too long"),

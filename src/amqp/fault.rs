@@ -125,6 +125,8 @@ pub(crate) enum Stop {
     Exception(Exception),
     /// The client closed it, and waits for the answer.
     ClosedByClient,
+    /// The client closed it, and what it sent before was not done in time. It gets no answer, which would say that all was.
+    CutShort,
     /// The client let go of the socket.
     Gone,
     /// The client sent another hello, or refused logins are not to be told about.

@@ -331,7 +331,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             }
             let is_late = self.ends_at.as_mut().is_some_and(|at| at.as_mut().poll(cx).is_ready());
             if let Some(stop) = self.ended.take_if(|_| is_late || !self.requests.has_waiting()) {
-                return Poll::Ready(Err(stop));
+                let drops_some = self.is_held_back() || self.channels.behind_bytes() > 0;
+                let is_cut_short = drops_some && matches!(stop, Stop::ClosedByClient);
+                return Poll::Ready(Err(if is_cut_short { Stop::CutShort } else { stop }));
             }
             if self.is_clogged() || self.is_put_off() {
                 self.patience.was_deaf = true;

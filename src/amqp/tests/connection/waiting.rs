@@ -187,6 +187,26 @@ async fn what_was_asked_before_a_connection_is_closed_is_done_before() {
     broker.until(|broker| broker.depth("q") == Some((1, 0))).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_close_of_a_connection_is_not_answered_where_a_publish_is_dropped_with_it() {
+    // It waits itself, or behind another request.
+    for is_behind in [false, true] {
+        let broker = FakeBroker::new();
+        let mut client = Client::with_channel(&broker).await;
+        client.declare(1, "q").await;
+        if is_behind {
+            broker.hold_subscriptions();
+            client.send(1, BasicConsume { queue: "q".into(), ..Default::default() }).await;
+        } else {
+            broker.hold_publishes();
+        }
+        client.publish(1, "q", b"m").await;
+        client.send(0, ConnectionClose::default()).await;
+        tokio::time::timeout(Duration::from_secs(21), client.socket_closed()).await.unwrap();
+        assert_eq!((broker.depth("q"), broker.sessions()), (Some((0, 0)), 0));
+    }
+}
+
 #[tokio::test]
 async fn what_a_client_does_not_read_stays_with_the_broker() {
     let broker = FakeBroker::new();
