@@ -364,7 +364,7 @@ impl Consumers {
         self.state().getting.remove(&number)
     }
 
-    /// These messages are being settled. Gives those that are given back, as they were held.
+    /// These messages are being settled. Gives those that are held, as they are.
     pub(crate) fn settling(&self, from: (u32, QueueId), messages: &[u64], settlement: Settlement) -> Vec<Holding> {
         let mut state = self.state();
         // They may have come since it was looked what is still held.
@@ -382,7 +382,7 @@ impl Consumers {
     }
 
     /// These messages are settled. One that came again meanwhile is held anew, and stays so.
-    pub(crate) fn release(&self, queue: QueueId, messages: &[u64]) {
+    pub(crate) fn release(&self, queue: QueueId, messages: &[Holding]) {
         self.state().holds.release(queue, messages);
     }
 

@@ -156,28 +156,28 @@ impl Holds {
         left
     }
 
-    /// These messages are being settled. Gives those that are given back, as they were held.
+    /// These messages are being settled. Gives those that are held, as they are: [`Self::release`] takes these.
     pub(super) fn settling(&mut self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Holding> {
         let Some(held) = self.queues.get_mut(&queue) else { return Vec::new() };
-        let mut given_back = Vec::new();
+        let mut holdings = Vec::with_capacity(messages.len());
         for message in messages {
             if let Some(hold) = held.messages.get_mut(message) {
                 hold.settling = Some(settlement);
-                if settlement == Settlement::Requeue {
-                    given_back.push(hold.holding(*message));
-                }
+                holdings.push(hold.holding(*message));
             }
         }
-        given_back
+        holdings
     }
 
-    /// These messages are settled. One that came again meanwhile is held anew, and stays so.
-    pub(super) fn release(&mut self, queue: QueueId, messages: &[u64]) {
+    /// These messages are settled. One that came again meanwhile is held anew, and stays so until its own settlement has
+    /// taken effect: a new leader would hand it out once more.
+    pub(super) fn release(&mut self, queue: QueueId, messages: &[Holding]) {
         let Some(held) = self.queues.get_mut(&queue) else { return };
         // What is settled together is of one session.
         let mut session = NOBODY;
-        for message in messages {
-            if let Some(hold) = held.messages.get(message).filter(|hold| hold.settling.is_some()) {
+        for Holding { message, returns } in messages {
+            let hold = held.messages.get(message);
+            if let Some(hold) = hold.filter(|hold| hold.settling.is_some() && hold.returns == *returns) {
                 session = hold.session;
                 held.messages.remove(message);
             }
@@ -327,7 +327,7 @@ mod tests {
             // Each tenth is kept.
             if message % 10 > 0 {
                 holds.settling(QUEUE, &[message], Settlement::Accept);
-                holds.release(QUEUE, &[message]);
+                holds.release(QUEUE, &[holding(message)]);
             }
         }
         // Given back to the other one, before it is known that it was.
@@ -347,7 +347,7 @@ mod tests {
         holds.settling(QUEUE, &[1], Settlement::Accept);
         holds.settling(QUEUE, &[2], Settlement::Requeue);
         holds.hold((13, QUEUE), (1..=2).map(holding), 8, 1);
-        holds.release(QUEUE, &[1, 2]);
+        holds.release(QUEUE, &[holding(1), holding(2)]);
         assert_eq!(holds.still_held(1, (13, QUEUE), vec![1, 2], Settlement::Accept), Some(vec![1, 2]));
     }
 
@@ -356,10 +356,26 @@ mod tests {
         let mut holds = Holds::default();
         holds.hold((1, QUEUE), once(holding(1)), 7, 1);
         holds.hold((1, QUEUE), once(Holding { message: 1, returns: 1 }), 8, 2);
-        holds.settling(QUEUE, &[1], Settlement::Requeue);
-        holds.release(QUEUE, &[1]);
+        let given_back = holds.settling(QUEUE, &[1], Settlement::Requeue);
+        holds.release(QUEUE, &given_back);
         assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Accept), Some(vec![1]));
         assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Requeue), None);
+    }
+
+    #[test]
+    fn a_message_that_came_again_is_claimed_until_its_own_settlement_has_taken_effect() {
+        for settlement in [Settlement::Accept, Settlement::Requeue, Settlement::Discard] {
+            let (mut holds, again) = (Holds::default(), Holding { message: 1, returns: 1 });
+            holds.hold((1, QUEUE), once(holding(1)), 7, 1);
+            let first = holds.settling(QUEUE, &[1], Settlement::Requeue);
+            holds.hold((1, QUEUE), once(again), 7, 1);
+            let second = holds.settling(QUEUE, &[1], settlement);
+            holds.release(QUEUE, &first);
+            let claimed = Claimed { holding: again, given_back: settlement == Settlement::Requeue };
+            assert_eq!(holds.of_shard(1), [(QUEUE.get(), 7, vec![claimed])]);
+            holds.release(QUEUE, &second);
+            assert_eq!(holds.count(1), 0);
+        }
     }
 
     #[test]
@@ -369,7 +385,7 @@ mod tests {
             // One of them comes again and again.
             holds.hold((1, QUEUE), [holding(message), holding(u64::MAX)].into_iter(), 1, 1);
             holds.settling(QUEUE, &[message], Settlement::Accept);
-            holds.release(QUEUE, &[message]);
+            holds.release(QUEUE, &[holding(message)]);
         }
         assert!(holds.sessions[&1].messages.len() < 100);
     }
@@ -378,8 +394,8 @@ mod tests {
     fn a_queue_of_which_all_is_settled_is_forgotten_and_not_noted() {
         let (mut holds, all) = (Holds::default(), (1..=100).collect::<Vec<u64>>());
         holds.hold((1, QUEUE), all.iter().copied().map(holding), 1, 1);
-        holds.settling(QUEUE, &all, Settlement::Accept);
-        holds.release(QUEUE, &all);
+        let settled = holds.settling(QUEUE, &all, Settlement::Accept);
+        holds.release(QUEUE, &settled);
         assert!(holds.queues.is_empty() && holds.roomy_queues.is_empty());
     }
 
@@ -390,7 +406,7 @@ mod tests {
         holds.hold((1, QueueId::MAX), once(holding(1)), 2, 2);
         for message in 2..=10_000 {
             holds.settling(QUEUE, &[message], Settlement::Accept);
-            holds.release(QUEUE, &[message]);
+            holds.release(QUEUE, &[holding(message)]);
         }
         assert!(holds.queues[&QUEUE].messages.capacity() > 1000, "the next batch finds its room");
         assert_eq!((holds.roomy_queues.len(), holds.roomy_sessions.len()), (1, 1), "the idle ones are not looked at");

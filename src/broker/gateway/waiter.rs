@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_core::{Confirmation, Event, EventSender, Message, Tag, VirtualHostName};
-use ferrymq_queue::{OpenedEntry, QueueId, decode_message};
+use ferrymq_queue::{Holding, OpenedEntry, QueueId, decode_message};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Consumers;
@@ -55,8 +55,8 @@ pub(crate) enum Waiter {
     /// A publisher: its message is in one of its queues. What all copies share counts with the first in each shard: any of
     /// these may be the one that keeps it for long.
     PublishedToOneOf { queue: QueueId, several: Arc<Several>, is_first: bool },
-    /// Whoever settled: these messages are settled, and no longer held.
-    Settled { queue: QueueId, messages: Vec<u64> },
+    /// Whoever settled: these messages are settled, and no longer held as they were then.
+    Settled { queue: QueueId, messages: Vec<Holding> },
     /// Whoever waits for it.
     Done(oneshot::Sender<()>),
 }

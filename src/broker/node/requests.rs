@@ -273,16 +273,16 @@ impl Inner {
     /// Gives back what came for a consumer that is gone. The shard may be locked, so this waits for no turn to tell leaders:
     /// that it goes back was noted as it came.
     pub(super) fn give_back(&self, shard: u32, queue: QueueId, held: &[Holding]) {
-        let messages = held.iter().map(|holding| holding.message).collect();
-        self.put(shard, Some(Waiter::Settled { queue, messages }), |commands| {
+        self.put(shard, Some(Waiter::Settled { queue, messages: held.to_vec() }), |commands| {
             commands.requeue(queue, self.id(), held);
         });
     }
 
     fn settle_together(&self, shard: u32, queue: QueueId, messages: &[u64], settlement: Settlement) {
         tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, ?settlement, "settles");
-        let given_back = self.consumers().settling((shard, queue), messages, settlement);
-        let waiter = Waiter::Settled { queue, messages: messages.to_vec() };
+        let held = self.consumers().settling((shard, queue), messages, settlement);
+        let given_back = if settlement == Settlement::Requeue { held.clone() } else { Vec::new() };
+        let waiter = Waiter::Settled { queue, messages: held };
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
             return complete(vec![waiter], Confirmation::Stored, self.consumers());

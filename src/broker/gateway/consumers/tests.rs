@@ -18,14 +18,14 @@ fn an_answer_to_giving_back_leaves_alone_what_came_again() {
         assert!(consumers.took(number, 5, queue, Holding { message: 7, returns: 0 }, session));
     };
     take(3);
-    consumers.settling((1, queue), &[7], Settlement::Requeue);
+    let given_back = consumers.settling((1, queue), &[7], Settlement::Requeue);
     take(4);
-    consumers.release(queue, &[7]);
+    consumers.release(queue, &given_back);
     let still_held = |session, settlement| consumers.still_held(session, (1, queue), vec![7], settlement);
     assert_eq!(still_held(4, Settlement::Requeue), Some(vec![7]));
     assert_eq!(still_held(3, Settlement::Requeue), None, "another session has it by now");
-    consumers.settling((1, queue), &[7], Settlement::Accept);
-    consumers.release(queue, &[7]);
+    let accepted = consumers.settling((1, queue), &[7], Settlement::Accept);
+    consumers.release(queue, &accepted);
     assert_eq!(still_held(4, Settlement::Requeue), None);
 }
 
