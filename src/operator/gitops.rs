@@ -111,6 +111,8 @@ fn what_is_on_its_way_is_in_progress() {
     assert_eq!(judged(&emptied), progressing, "brokers are emptied before they go");
     let waiting = topic_with(&TopicPlan::ClusterNotReady("orders does not answer".to_owned()));
     assert_eq!(judged(&waiting), progressing, "a topic waits for its cluster");
+    let early = topic_with(&TopicPlan::Lacks("exchange 'billing' is not there".to_owned()));
+    assert_eq!(judged(&early), progressing, "a topic waits for the exchange of one that was applied with it");
 }
 
 #[test]

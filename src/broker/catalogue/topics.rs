@@ -130,8 +130,23 @@ impl Catalogue {
     }
 
     /// Whether the exchange of a topic's binding is there, or comes with the topic.
-    pub(crate) fn has_source(&self, topic: &TopicSpec, binding: &TopicBindingSpec) -> bool {
+    fn has_source(&self, topic: &TopicSpec, binding: &TopicBindingSpec) -> bool {
         binding.source == topic.name || self.exchange(&topic.virtual_host, &binding.source).is_some()
+    }
+
+    /// What can be declared of a topic now, and the first exchange of its bindings that is not there, which would have all of it
+    /// denied.
+    ///
+    /// While one is missing, the topic keeps the bindings that it has: the one that cannot be made may be meant in their place.
+    pub(crate) fn without_missing_sources(&self, topic: &TopicSpec) -> (TopicSpec, Option<String>) {
+        let Some(missing) = topic.bindings.iter().find(|binding| !self.has_source(topic, binding)) else {
+            return (topic.clone(), None);
+        };
+        let before = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));
+        let had = before.map(|record| record.spec.bindings.as_slice()).unwrap_or_default();
+        let all = had.iter().chain(topic.bindings.iter().filter(|binding| !had.contains(binding)));
+        let bindings = all.filter(|binding| self.has_source(topic, binding)).take(MOST_OF_A_TOPIC).cloned().collect();
+        (TopicSpec { bindings, ..topic.clone() }, Some(missing.source.clone()))
     }
 
     /// Those of a topic's queues that another topic declares, with who does.

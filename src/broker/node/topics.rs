@@ -123,7 +123,7 @@ pub enum TopicRefusal {
     /// It is there already, and is something else, or was not to be adopted.
     #[error("{0}")]
     Incompatible(String),
-    /// Something that it needs is not there.
+    /// Something that it needs is not there. Where that is an exchange of its bindings, the rest of it is declared.
     #[error("{0}")]
     NotFound(String),
     /// It has messages.
@@ -154,7 +154,7 @@ impl Inner {
         check_names(&topic)?;
         // What was declared before decides what goes now.
         self.catch_up().await?;
-        let spec = spec_of(&topic);
+        let (spec, missing) = self.catalogue(|catalogue| catalogue.without_missing_sources(&spec_of(&topic)))?;
         let log = topic.log.map(log_of);
         let key = (spec.virtual_host.clone(), spec.name.clone());
         let (current, kept) = self.catalogue(|catalogue| {
@@ -178,6 +178,12 @@ impl Inner {
             }
             self.delete_left_out(&spec, log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
             self.declare_spec(spec.clone(), log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+        }
+        if let Some(source) = missing {
+            return Err(TopicRefusal::NotFound(format!(
+                "exchange '{source}' of the topic's bindings is not there; make it, or take the binding out. Until then the \
+                 topic keeps the bindings that it had, and is otherwise as declared"
+            )));
         }
         self.topic_view(&spec).await
     }
@@ -367,8 +373,7 @@ impl Inner {
             return Ok(());
         }
         // An exchange that is gone, as one that went with the binding of a deleted queue, would have all of it denied.
-        let mut possible = spec.clone();
-        self.catalogue(|catalogue| possible.bindings.retain(|binding| catalogue.has_source(spec, binding)))?;
+        let (possible, _) = self.catalogue(|catalogue| catalogue.without_missing_sources(spec))?;
         if let Err(why) = self.declare_spec(possible, log, &mut seen).await? {
             tracing::warn!(topic = spec.name, ?why, "the queues of a topic that stays are not there again");
         }

@@ -71,6 +71,7 @@ fn refused(topic: &CheckedTopic, error: &CallError) -> Plan {
     match error.refusal().map(|refusal| refusal.reason) {
         Some(Refusal::Owned) => Plan::Conflict(said),
         Some(Refusal::Incompatible) => Plan::Incompatible(said),
+        Some(Refusal::NotFound) => Plan::Lacks(said),
         Some(Refusal::Invalid) => Plan::Invalid(said),
         _ => Plan::ClusterNotReady(format!("cluster {} does not take the topic now: {said}", topic.cluster)),
     }
@@ -157,7 +158,7 @@ mod tests {
     use std::{net::TcpListener, sync::Mutex, time::Duration};
 
     use ferrymq_admin_api::{
-        Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration, TopicView,
+        AdminError, Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration, TopicView,
     };
 
     use super::*;
@@ -165,6 +166,13 @@ mod tests {
         cluster_state::{ClusterState, Formed},
         fixture::{context_with_users, formed, topic, topic_resource, topic_view},
     };
+
+    #[test]
+    fn an_exchange_that_is_not_there_is_not_blamed_on_the_cluster() {
+        let why = "exchange 'billing' of the topic's bindings is not there";
+        let error = CallError::Refused(AdminError::new(Refusal::NotFound, why));
+        assert_eq!(refused(&topic("{cluster: orders}"), &error), Plan::Lacks(why.to_owned()));
+    }
 
     #[tokio::test]
     async fn nothing_is_deleted_in_a_cluster_that_is_paused_or_cannot_be_read() {

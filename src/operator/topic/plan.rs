@@ -28,6 +28,8 @@ pub(crate) enum Plan {
     Conflict(String),
     /// The broker has something of that name that is not what is asked for.
     Incompatible(String),
+    /// The broker lacks something that the spec names, which may be on its way: the exchange of a `Topic` that was applied with it.
+    Lacks(String),
     /// Its deletion waits, because it is not empty.
     NotEmpty(String),
     /// Nothing is changed while the cluster is paused.

@@ -154,6 +154,8 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
         Plan::NotEmpty(why) => stuck(Reason::NotEmpty, why),
         Plan::ClusterGoing(why) => waiting(Reason::ClusterGoing, why),
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
+        // Not stalled: Flux gives up at the first resource that is, and no order is kept among those that are applied together.
+        Plan::Lacks(why) => waiting(Reason::Progressing, why),
         Plan::Declare(_) => waiting(Reason::Progressing, "the broker is being told"),
         // A view is in sync with what the brokers were told last, which may be an earlier spec, or that of another resource.
         Plan::Paused(Some(view)) if topic.is_some_and(|topic| view.declaration == declaration(topic)) => {

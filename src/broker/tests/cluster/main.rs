@@ -48,6 +48,7 @@ mod reads;
 mod recovering;
 mod restores;
 mod shortages;
+mod sources;
 mod space;
 mod statistics;
 mod topics;

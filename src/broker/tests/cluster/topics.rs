@@ -5,7 +5,7 @@ use ferrymq_core::{ExchangeDeclaration, ExchangeKind, LogDeclaration};
 
 use super::*;
 
-fn topic(name: &str, queues: &[&str]) -> Topic {
+pub(super) fn topic(name: &str, queues: &[&str]) -> Topic {
     let queue = |name: &&str| QueueInTopic { name: (*name).to_owned(), routing_keys: vec![String::new()] };
     Topic {
         virtual_host: "/".into(),
@@ -191,9 +191,8 @@ async fn a_topic_keeps_its_queue_until_the_one_in_its_place_is_there() {
         let cluster = Cluster::of(1).await;
         let (node, client) = (cluster.node(0), cluster.client(0).await);
         node.declare_topic(topic("life", &["old"]), None).await.unwrap();
-        let bindings = vec![Binding { source: "not there".into(), routing_key: String::new() }];
-        let refused = node.declare_topic(Topic { bindings, ..topic("life", &["new"]) }, None).await;
-        assert!(matches!(refused, Err(TopicRefusal::NotFound(_))), "{refused:?}");
+        let refused = node.declare_topic(Topic { kind: ExchangeKind::Topic, ..topic("life", &["new"]) }, None).await;
+        assert!(matches!(refused, Err(TopicRefusal::Incompatible(_))), "{refused:?}");
         assert_eq!(node.topics().await.unwrap().topics[0].drift, "", "what is published is confirmed, and nowhere");
         let view = node.declare_topic(topic("life", &["new"]), None).await.unwrap();
         assert_eq!(view.drift, "");
