@@ -4,8 +4,13 @@ use std::{sync::Arc, time::SystemTime};
 
 use ferrymq_admin_api::{ClusterStatus, NodeStatus, NodeView, Phase, QueueView, ShardView, TopicView};
 use ferrymq_api::{CheckedTopic, CheckedUser, Cluster, MessageQueue, Resource, Topic, User, parse_resources};
+use futures::channel::mpsc;
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
-use kube::{Client, client::Body, runtime::watcher};
+use kube::{
+    Client,
+    client::Body,
+    runtime::{reflector::ObjectRef, watcher},
+};
 use serde_json::json;
 
 use crate::{
@@ -107,15 +112,28 @@ pub(crate) fn user_resource(spec: &str) -> User {
 
 /// With an API server that nobody reaches, whose watch has told of these users, and that they are all.
 pub(crate) fn context_with_users(all: Vec<User>) -> Context {
-    let nobody =
-        |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("no route to host".into()) };
     let (users, mut writer, whole) = resources::<User>();
     for user in all {
         writer.apply_watcher_event(&watcher::Event::Apply(Watched::Readable(Arc::new(user))));
     }
     whole.send_replace(true);
-    let stores = Stores { clusters: resources().0, topics: resources().0, users, backups: resources().0 };
-    Context::new(Client::new(tower::service_fn(nobody), "shop"), settings(), stores).0
+    context_of(Stores { clusters: resources().0, topics: resources().0, users, backups: resources().0 }).0
+}
+
+/// The same of topics; also gives those that are to be looked at.
+pub(crate) fn context_with_topics(all: Vec<Topic>) -> (Context, mpsc::Receiver<ObjectRef<Topic>>) {
+    let (topics, mut writer, whole) = resources::<Topic>();
+    for topic in all {
+        writer.apply_watcher_event(&watcher::Event::Apply(Watched::Readable(Arc::new(topic))));
+    }
+    whole.send_replace(true);
+    context_of(Stores { clusters: resources().0, topics, users: resources().0, backups: resources().0 })
+}
+
+fn context_of(stores: Stores) -> (Context, mpsc::Receiver<ObjectRef<Topic>>) {
+    let nobody =
+        |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("no route to host".into()) };
+    Context::new(Client::new(tower::service_fn(nobody), "shop"), settings(), stores)
 }
 
 /// A cluster of three brokers that is there.

@@ -206,6 +206,19 @@ impl Links {
         }
     }
 
+    /// A topic was declared, and had these queues before. Others that name one which it has given up are looked at now, and not
+    /// after their pause: where it was empty it is gone, until they make it anew.
+    pub(crate) async fn hand_over(&self, topic: &CheckedTopic, before: &TopicView) {
+        let had = before.declaration.queues.iter().map(|queue| &queue.name);
+        let given_up: Vec<&String> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != **name)).collect();
+        if given_up.is_empty() {
+            return;
+        }
+        let mut waiting = self.topics_of(&(topic.namespace.clone(), topic.cluster.clone()));
+        waiting.retain(|other| other.spec.queues.iter().any(|queue| given_up.contains(&&queue.name)));
+        self.have_looked_at(waiting).await;
+    }
+
     fn followed(self: &Arc<Self>, topic: &CheckedTopic) -> Arc<Followed> {
         let key = (topic.namespace.clone(), topic.cluster.clone());
         let mut all = self.all();

@@ -30,6 +30,9 @@ pub(crate) async fn carry_out(
     match declare_topic(topic, link, &declare).await {
         Ok(view) => {
             context.links.learn(topic, Some(view.clone()));
+            if let Some(before) = &link.view {
+                context.links.hand_over(topic, before).await;
+            }
             let (reason, note) = match &declare.drift {
                 Some(drift) => ("TopicDrifted", format!("mended: {drift}")),
                 None => {
@@ -160,11 +163,12 @@ mod tests {
     use ferrymq_admin_api::{
         AdminError, Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration, TopicView,
     };
+    use futures::{FutureExt, StreamExt};
 
     use super::*;
     use crate::{
         cluster_state::{ClusterState, Formed},
-        fixture::{context_with_users, formed, topic, topic_resource, topic_view},
+        fixture::{context_with_topics, context_with_users, formed, topic, topic_resource, topic_view},
     };
 
     #[test]
@@ -193,6 +197,32 @@ mod tests {
             assert_eq!(removed("Retain").await, None, "what stays is taken over by who declares it next");
         }
         assert!(broker.accept().is_err(), "a broker was told something");
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_waits_for_a_queue_is_looked_at_as_soon_as_that_is_given_up() {
+        let other = |name: &str, queue: &str| {
+            let mut resource = topic_resource(&format!("{{cluster: orders, queues: [{{name: {queue}}}]}}"));
+            resource.metadata.name = Some(name.to_owned());
+            resource
+        };
+        let (context, mut looked_at) = context_with_topics(vec![other("waits", "moved"), other("waits-on", "kept")]);
+        let spec = "{cluster: orders, queues: [{name: kept}]}";
+        let edited = topic(spec);
+        let view = bytes::Bytes::from(serde_json::to_vec(&topic_view(&edited)).unwrap());
+        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+            let declares = call.method == http::Method::PUT;
+            let body = if declares { view.clone() } else { bytes::Bytes::from_static(br#"{"entry":1}"#) };
+            Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
+        });
+        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+        let before = topic_view(&topic("{cluster: orders, queues: [{name: kept}, {name: moved}]}"));
+        let link = Some(Link { client, view: Some(Arc::new(before)) });
+        let observed = Observed { cluster: formed(), link, ..Observed::default() };
+        let outcome = carry_out(&topic_resource(spec), &edited, &observed, next(&edited, &observed), &context).await;
+        assert!(matches!(outcome, Plan::Settled { .. }), "{outcome:?}");
+        let woken = std::iter::from_fn(|| looked_at.next().now_or_never().flatten());
+        assert_eq!(woken.map(|topic| topic.name).collect::<Vec<_>>(), ["waits"]);
     }
 
     #[tokio::test]
