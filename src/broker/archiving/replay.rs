@@ -72,6 +72,27 @@ impl Replay {
         self.base.as_ref().map_or(0, |base| base.index.saturating_add(1))
     }
 
+    /// With the parts that were archived since it was opened.
+    pub(super) async fn with_later_parts(mut self) -> Result<Self, ArchiveError> {
+        let log_from = self.base.as_ref().map_or(0, |base| base.log_from);
+        let from = self.firsts.last().map_or(log_from, |first| first.saturating_add(1));
+        let later = read_to_restore(|| self.archive.log_from(self.group, from)).await?;
+        self.firsts.extend(later);
+        Ok(self)
+    }
+
+    /// The index of the last entry in what was listed, or in the base. None where it is known that there were more.
+    pub(super) async fn last(&self) -> Result<Option<u64>, ArchiveError> {
+        let mut next = self.first();
+        if let Some(&first) = self.firsts.last() {
+            let part = read_to_restore(|| self.archive.log_part(self.group, first)).await;
+            let Some(part) = unless_lost(part)? else { return Ok(None) };
+            next = next.max(part.next());
+        }
+        let is_all = next >= self.pruned_before && self.base.as_ref().is_none_or(|base| base.is_whole(next));
+        Ok(next.checked_sub(1).filter(|_| is_all))
+    }
+
     /// The entries from `next` on, part by part, up to the end that is wanted. Nothing comes after an error.
     pub(crate) fn parts(&self, next: u64) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
         let skipped = self.firsts.partition_point(|first| *first <= next).saturating_sub(1);
@@ -200,6 +221,20 @@ mod tests {
         let parts: Vec<_> = replay.parts(replay.first()).collect().await;
         let [Ok(part), Err(ReplayError::Hole { from: 3, .. })] = &parts[..] else { panic!("{parts:?}") };
         assert_eq!(part.entries.len(), 3);
+    }
+
+    /// A base does not wait for the log that was not archived when it began.
+    #[tokio::test]
+    async fn a_later_part_is_found_that_begins_before_the_end_of_the_base() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let base = Base { log_from: 8, ..base_at(9) };
+        archive.put_base(&base).await.unwrap();
+        let source = ShardSource { group: 7, base: Some(base.id), upto: Upto::Latest, digest: None };
+        let replay = Replay::open(&archive, &source).await.unwrap();
+        let entries = vec![Entry { term: 1, time: 1, command: None }; 4];
+        archive.put_log(LogPart { group: 7, first: 8, term_before: 1, entries }).await.unwrap();
+        assert_eq!(replay.with_later_parts().await.unwrap().last().await.unwrap(), Some(11));
     }
 
     /// The other cluster has pruned it, before the shard's turn or between two attempts.
