@@ -107,12 +107,7 @@ impl Catalogue {
             if let Some(answer) = self.is_log_instead(&queue.name, current.id) {
                 return Err(Box::new(answer));
             }
-            let unfit = [
-                ("durable", !current.durable),
-                ("auto_delete", current.auto_delete),
-                ("exclusive", current.exclusive.is_some()),
-            ];
-            if let Some((what, _)) = unfit.into_iter().find(|(_, differs)| *differs) {
+            if let Some(what) = unfit_property(current) {
                 return Err(Box::new(denied(Denied::Inequivalent {
                     kind: KindName::Queue,
                     name: queue.name.clone(),
@@ -187,7 +182,7 @@ impl Catalogue {
     /// Whether a queue is of the kind that a topic makes, and adopts.
     fn fits_a_topic(&self, queue: &QueueRecord) -> bool {
         let is_log = self.logs.queues.contains_key(&queue.id);
-        queue.durable && !queue.auto_delete && queue.exclusive.is_none() && !is_log
+        unfit_property(queue).is_none() && !is_log
     }
 
     /// The bindings that there are of these of a topic's own queues to other exchanges, as the topic declares them.
@@ -289,6 +284,13 @@ impl Catalogue {
         }
         wrong.join("; ")
     }
+}
+
+/// The first property of a queue that is not as a topic makes it.
+fn unfit_property(queue: &QueueRecord) -> Option<&'static str> {
+    let unfit =
+        [("durable", !queue.durable), ("auto_delete", queue.auto_delete), ("exclusive", queue.exclusive.is_some())];
+    unfit.into_iter().find_map(|(what, differs)| differs.then_some(what))
 }
 
 fn exchange_of(topic: &TopicSpec) -> ExchangeRecord {
