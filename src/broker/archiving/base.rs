@@ -41,7 +41,7 @@ pub(super) async fn turn<'a, M: Machine>(
     term: u64,
 ) -> Result<Option<SemaphorePermit<'a>>, ArchivingError> {
     loop {
-        until_caught_up(group, term).await?;
+        until_applied(group, term, committed_now(group, term).await?).await?;
         // Never closed.
         let turn = turns.acquire().await.ok();
         // That may have taken hours.
@@ -185,14 +185,32 @@ async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingEr
     })?
 }
 
-/// As [`until_caught_up`], for no longer than [`PATIENCE`].
+/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
 pub(super) async fn catch_up<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
-    in_time(group.id(), until_caught_up(group, term)).await
+    let index = in_time(group.id(), committed_now(group, term)).await?;
+    while_it_applies(group, term, index).await
 }
 
-/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
-async fn until_caught_up<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
-    let index = committed_now(group, term).await?;
+/// As [`until_applied`], unless nothing at all is applied for [`PATIENCE`]: others wait for the turn of who waits here.
+pub(super) async fn while_it_applies<M: Machine>(
+    group: &Group<M>,
+    term: u64,
+    index: u64,
+) -> Result<u64, ArchivingError> {
+    loop {
+        let before = group.applied();
+        if let Ok(applied) = timeout(PATIENCE, until_applied(group, term, index)).await {
+            return applied;
+        }
+        if group.applied() <= before {
+            tracing::warn!(shard = group.id(), "a base, or a step of a backup, is given up: nothing is applied");
+            return Err(ArchivingError::NotApplied(group.id()));
+        }
+    }
+}
+
+/// Waits until a group has applied this entry, as long as this node leads it. Gives that entry.
+async fn until_applied<M: Machine>(group: &Group<M>, term: u64, index: u64) -> Result<u64, ArchivingError> {
     let mut leadership = group.leadership();
     let stopped = || ArchivingError::NotLeader(group.id());
     loop {

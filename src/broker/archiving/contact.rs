@@ -147,7 +147,7 @@ impl Contact {
                 state.reached_at = Some(Instant::now());
                 Some(done)
             }
-            Err(ArchivingError::NotLeader(_) | ArchivingError::NoMajority(_)) => None,
+            Err(ArchivingError::NotLeader(_) | ArchivingError::NoMajority(_) | ArchivingError::NotApplied(_)) => None,
             Err(error) => {
                 let (now, sentence) = (Instant::now(), error.to_string());
                 if state.failing.is_none() || now - state.told_at >= TELL_EVERY {

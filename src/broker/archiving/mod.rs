@@ -134,6 +134,11 @@ pub(crate) enum ArchivingError {
     /// Whether it is still this node's to archive is not known. That says nothing of the archive.
     #[error("no majority of the mirrors of shard {0} follows its leader: bring back the brokers that are away")]
     NoMajority(u32),
+    /// Its replica here stands still. That says nothing of the archive either.
+    #[error(
+        "the leader of shard {0} has applied nothing for minutes: look at its disk, and whether its mirrors are there"
+    )]
+    NotApplied(u32),
     /// Something else is in the place of what is to be archived.
     #[error(transparent)]
     Astray(#[from] Astray),

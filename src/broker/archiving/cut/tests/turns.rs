@@ -1,5 +1,7 @@
 //! Logs, and bases of backups, wait for their turns.
 
+use std::pin::pin;
+
 use super::*;
 use crate::archiving::ShardBackup;
 
@@ -59,5 +61,25 @@ async fn a_shard_is_behind_until_it_is_known_where_its_archive_ends() {
     // That entry turns out to be archived.
     archiver.step(&group).await;
     assert!(archiver.figures().lag < waited);
+    group.stop().await;
+}
+
+/// One thread, as the clock races.
+#[tokio::test]
+async fn a_base_keeps_its_turn_for_as_long_as_its_shard_applies_something() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, term) = led(&group);
+    let mut waits = pin!(base::while_it_applies(&group, term, 1000));
+    tokio::select! {
+        biased;
+        waited = &mut waits => panic!("{waited:?}"),
+        _ = have_applied(&group, Bytes::from_static(b"word")) => {}
+    }
+    tokio::time::pause();
+    timeout(base::PATIENCE * 3 / 2, &mut waits).await.unwrap_err();
+    let waited = timeout(base::PATIENCE, waits).await;
+    tokio::time::resume();
+    assert!(matches!(waited, Ok(Err(ArchivingError::NotApplied(7)))), "{waited:?}");
     group.stop().await;
 }
