@@ -234,17 +234,21 @@ pub(super) async fn patiently<F>(contact: &Contact, bytes: u64, put: impl Fn() -
 where
     F: Future<Output = Result<Put, ArchiveError>>,
 {
-    let mut until = None;
+    let (mut until, mut has_failed) = (None, false);
     loop {
         contact.have_spare_turn(bytes).await;
         let until = *until.get_or_insert_with(|| Instant::now() + PATIENCE);
         match put().await {
             Err(error) if is_passing(&error) && Instant::now() < until => {
-                contact.note::<()>(Err(error.into()));
+                contact.note_tried_again(&error.into());
+                has_failed = true;
                 sleep(PAUSE).await;
             }
             Err(error) => return Err(error),
             Ok(put) => {
+                if has_failed {
+                    contact.note_tried_no_more();
+                }
                 contact.note(Ok(()));
                 return Ok(put);
             }

@@ -13,6 +13,8 @@ use super::{ArchiveOpener, ArchivingError};
 
 /// How long nothing is tried after something failed.
 const PAUSE: Duration = Duration::from_secs(1);
+/// How long a failure of what is tried again is told, whatever else succeeds: until the next try has failed too.
+const STANDS: Duration = Duration::from_secs(2);
 /// How often it is logged why nothing is archived: each time another object is named, and how long it took.
 const TELL_EVERY: Duration = Duration::from_secs(60);
 /// How long nothing is asked of an archive for which there is nothing.
@@ -39,6 +41,8 @@ struct State {
     reached_at: Option<Instant>,
     /// Nothing is tried before, as something failed.
     paused_until: Instant,
+    /// What failed is being tried again, and counts as failing until then.
+    stands_until: Instant,
     /// When all has gone there that had its turn, at the rate that there is.
     free_at: Instant,
 }
@@ -53,6 +57,7 @@ impl Contact {
             told_at: now,
             reached_at: None,
             paused_until: now,
+            stands_until: now,
             free_at: now,
         };
         Self { opener, rate, state: Mutex::new(state) }
@@ -100,10 +105,12 @@ impl Contact {
         state.failing.is_some() && Instant::now() < state.paused_until
     }
 
-    /// Nobody knows whether it is still there, as nothing went there for long; or whether it is there again.
+    /// Nobody knows whether it is still there, as nothing went there for long; or whether it is there again. What is
+    /// being tried again tells by itself.
     pub(super) fn is_in_doubt(&self) -> bool {
         let state = self.state();
-        state.failing.is_some() || state.reached_at.is_none_or(|at| at.elapsed() >= QUIET)
+        let is_quiet = state.reached_at.is_none_or(|at| at.elapsed() >= QUIET);
+        (state.failing.is_some() || is_quiet) && Instant::now() >= state.stands_until
     }
 
     /// Waits until so many bytes of a log may go there.
@@ -141,7 +148,7 @@ impl Contact {
         let mut state = self.state();
         match result {
             Ok(done) => {
-                if state.failing.take().is_some() {
+                if Instant::now() >= state.stands_until && state.failing.take().is_some() {
                     tracing::info!("the archive takes what is written again");
                 }
                 state.reached_at = Some(Instant::now());
@@ -149,18 +156,37 @@ impl Contact {
             }
             Err(ArchivingError::NotLeader(_) | ArchivingError::NoMajority(_) | ArchivingError::NotApplied(_)) => None,
             Err(error) => {
-                let (now, sentence) = (Instant::now(), error.to_string());
-                if state.failing.is_none() || now - state.told_at >= TELL_EVERY {
-                    tracing::warn!(error = sentence, "not archived");
-                    state.told_at = now;
-                }
-                let since = state.failing.take().map_or_else(task::time_of_day, |(_, since)| since);
-                state.failing = Some((sentence, since));
-                state.open = None;
-                state.paused_until = now + PAUSE;
+                state.fail(&error);
+                state.paused_until = Instant::now() + PAUSE;
                 None
             }
         }
+    }
+
+    /// Notes that something failed which is tried again in a moment. Nothing pauses for that, or one object would stop all others
+    /// for as long as it is tried; where they fail too, they pause by themselves.
+    pub(super) fn note_tried_again(&self, error: &ArchivingError) {
+        let mut state = self.state();
+        state.fail(error);
+        state.stands_until = Instant::now() + STANDS;
+    }
+
+    /// Notes that what was tried again is through, so that its success counts: nothing else may be asked of the archive for long.
+    pub(super) fn note_tried_no_more(&self) {
+        self.state().stands_until = Instant::now();
+    }
+}
+
+impl State {
+    fn fail(&mut self, error: &ArchivingError) {
+        let (now, sentence) = (Instant::now(), error.to_string());
+        if self.failing.is_none() || now - self.told_at >= TELL_EVERY {
+            tracing::warn!(error = sentence, "not archived");
+            self.told_at = now;
+        }
+        let since = self.failing.take().map_or_else(task::time_of_day, |(_, since)| since);
+        self.failing = Some((sentence, since));
+        self.open = None;
     }
 }
 

@@ -247,6 +247,7 @@ async fn a_moment_without_the_archive_costs_no_backup_of_which_all_is_there() {
     let backup = Backup { name, made_for, cluster_id, version, began_at: 1, ended_at: 2, shards, bytes: 0 };
     let (put, ()) = tokio::join!(archiver.put_backup(&backup), comes_back);
     assert_eq!(put.unwrap(), Put::Written);
+    assert_eq!(archiver.figures().failing, None);
     assert_eq!(archive.backups().await.unwrap(), ["nightly"]);
 }
 

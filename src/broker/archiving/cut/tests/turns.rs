@@ -2,6 +2,9 @@
 
 use std::pin::pin;
 
+use ferrymq_archive::Trouble;
+use tokio::sync::Notify;
+
 use super::*;
 use crate::archiving::ShardBackup;
 
@@ -82,4 +85,31 @@ async fn a_base_keeps_its_turn_for_as_long_as_its_shard_applies_something() {
     tokio::time::resume();
     assert!(matches!(waited, Ok(Err(ArchivingError::NotApplied(7)))), "{waited:?}");
     group.stop().await;
+}
+
+/// One thread, as the clock is put ahead.
+#[tokio::test]
+async fn a_part_of_a_base_that_is_tried_again_is_told_of_and_pauses_no_log() {
+    let directory = TempDir::new().unwrap();
+    let (archive, archiver) = archive_in(&directory);
+    let (contact, failed) = (&archiver.contact, Notify::new());
+    let put = || async {
+        let Err(ArchiveError::Destination(mut error)) = archive.cluster_record().await else { panic!("there is none") };
+        error.trouble = Trouble::Failed;
+        failed.notify_one();
+        Err::<Put, _>(ArchiveError::Destination(error))
+    };
+    tokio::select! {
+        biased;
+        ended = base::patiently(contact, 0, put) => panic!("{ended:?}"),
+        () = failed.notified() => {}
+    }
+    tokio::time::pause();
+    assert!(!contact.is_pausing());
+    // A part of a log is written just before the next try, and another one when nothing is tried any more.
+    for (later, is_told) in [(base::PAUSE, true), (base::PATIENCE, false)] {
+        tokio::time::advance(later).await;
+        contact.note(Ok(()));
+        assert_eq!(contact.failing().is_some(), is_told);
+    }
 }
