@@ -14,7 +14,7 @@ use crate::{
     user::{
         dereference::Observed,
         links::UserLink,
-        orphans::{BETWEEN_OWNERS, lost_owner},
+        orphans::lost_owner,
         plan::{Declare, Plan, Why, only_password},
     },
 };
@@ -99,19 +99,9 @@ async fn tell_password(
 
 async fn declare_user(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<UserView, CallError> {
     if let Some(stale) = &declare.stale_owner {
-        // Made by a resource that is no more: it becomes nobody's, and this one's then. But nobody's user stays for ever,
-        // so it gets its new password before, in the name of the old owner: where that is refused, it is an orphan still.
-        let mut first = declare.declaration.clone();
-        first.owner.uid.clone_from(stale);
-        // And so it is where the last call fails.
-        first.password_version.insert_str(0, BETWEEN_OWNERS);
-        if let Err(error) = link.client.declare_user(&first).await
-            // It may be this one's by now.
-            && error.refusal().is_none_or(|refusal| refusal.reason != Refusal::Owned)
-        {
-            return Err(error);
-        }
-        link.client.remove_user(&removal(user, stale, false)).await?;
+        // Made by a resource that is no more, and not retained. Only its end closes its connections, which would else have the
+        // permissions of this one. Where the declaration fails nobody gets in; where it is this one's by now, nothing is removed.
+        link.client.remove_user(&removal(user, stale, true)).await?;
     }
     link.client.declare_user(&declare.declaration).await
 }
@@ -190,28 +180,29 @@ mod tests {
     use super::*;
     use crate::fixture::{context_with_users, formed, user, user_resource};
 
-    /// Owner and password of a user that is taken over, where the broker does so many calls, and refuses declarations then.
-    async fn taken_over(calls: usize) -> (String, String) {
-        let kept = Arc::new(Mutex::new((0_usize, "gone".to_owned(), "old".to_owned())));
+    /// The owner of a user, and whether who was connected to it still is, when `next` has tried to take it over from `gone`. The
+    /// broker has it in the name of this owner, and takes declarations or not.
+    async fn taken_over(owner: &str, takes_declarations: bool) -> (Option<String>, bool) {
+        let kept = Arc::new(Mutex::new((Some(owner.to_owned()), true)));
         let of_broker = Arc::clone(&kept);
         let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
             if call.method == Method::GET {
                 return Box::pin(std::future::ready(Some((StatusCode::OK, Bytes::from_static(br#"{"entry":1}"#)))));
             }
             let mut kept = of_broker.lock().unwrap();
-            let (done, owner, password) = &mut *kept;
-            *done += 1;
             let (status, body) = if call.method == Method::DELETE {
-                owner.clear();
+                let removal: UserRemoval = serde_json::from_slice(&call.body).unwrap();
+                if kept.0.as_ref() == Some(&removal.owner_uid) {
+                    *kept = if removal.delete { (None, false) } else { (Some(String::new()), true) };
+                }
                 (StatusCode::OK, serde_json::to_vec(&()))
-            } else if *done > calls {
-                (StatusCode::BAD_REQUEST, serde_json::to_vec(&AdminError::new(Refusal::Invalid, "it cannot be")))
-            } else {
+            } else if takes_declarations {
                 let declared: UserDeclaration = serde_json::from_slice(&call.body).unwrap();
-                assert!(owner.is_empty() || *owner == declared.owner.uid);
-                assert_eq!(declared.password_version.starts_with("between-owners/"), declared.owner.uid == "gone");
-                (*owner, *password) = (declared.owner.uid, declared.password);
+                assert!(kept.0.as_ref().is_none_or(|owner| owner.is_empty() || *owner == declared.owner.uid));
+                kept.0 = Some(declared.owner.uid);
                 (StatusCode::OK, serde_json::to_vec(&UserView { name: declared.name, declared: None }))
+            } else {
+                (StatusCode::BAD_REQUEST, serde_json::to_vec(&AdminError::new(Refusal::Invalid, "it cannot be")))
             };
             Box::pin(std::future::ready(Some((status, Bytes::from(body.unwrap())))))
         });
@@ -225,18 +216,16 @@ mod tests {
         };
         let declare = Declare { declaration, why: Why::New, stale_owner: Some("gone".to_owned()), then: Plan::Settled };
         let outcome = declare_user(&user("{cluster: orders}"), &link, &declare).await;
-        let (_, owner, password) = kept.lock().unwrap().clone();
-        assert_eq!(outcome.is_ok(), owner == "next");
-        (owner, password)
+        assert_eq!(outcome.is_ok(), takes_declarations);
+        kept.lock().unwrap().clone()
     }
 
     #[tokio::test]
-    async fn a_user_that_is_taken_over_is_an_orphan_as_long_as_it_has_the_old_password() {
-        for calls in 0..3 {
-            let (owner, password) = taken_over(calls).await;
-            assert!(owner == "gone" || password == "new", "after {calls} calls it is taken for one that was retained");
-        }
-        assert_eq!(taken_over(3).await, ("next".to_owned(), "new".to_owned()));
+    async fn who_was_connected_as_the_user_of_a_resource_that_is_gone_is_let_go_when_that_is_taken_over() {
+        let next = Some("next".to_owned());
+        assert_eq!(taken_over("gone", true).await, (next.clone(), false));
+        assert_eq!(taken_over("gone", false).await, (None, false), "it breaks off, and the old password counts");
+        assert_eq!(taken_over("next", true).await, (next, true), "it was taken over since it was seen");
     }
 
     #[tokio::test]

@@ -25,8 +25,9 @@ const EVERY: Duration = Duration::from_secs(1_800);
 /// How soon that is tried again which did not go on.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// What the version of a user's password begins with while it is taken over: it is nobody's for a moment, and was not retained.
-pub(super) const BETWEEN_OWNERS: &str = "between-owners/";
+/// What the version of a user's password begins with where an earlier operator broke off taking it over: it is nobody's, and was
+/// not retained.
+const BETWEEN_OWNERS: &str = "between-owners/";
 
 /// When they are looked for next, and the process of the broker that was asked last, by the uid of their cluster: an operator
 /// that was just started looks at once.
@@ -98,7 +99,7 @@ fn is_there(uid: &str, living: &[Arc<User>], unreadable: &[String]) -> bool {
     unreadable.iter().any(|it| it == uid) || living.iter().any(|user| user.metadata.uid.as_deref() == Some(uid))
 }
 
-/// Those whose owner is gone. One whose name another resource wants is taken over by that, and its connections stay.
+/// Those whose owner is gone. One whose name another resource wants is left to that, which removes it and declares it anew.
 fn orphans(
     known: &[UserView],
     living: &[Arc<User>],

@@ -13,6 +13,7 @@ use crate::{
     user::{
         binding,
         dereference::{Observed, Password, made_password, version},
+        orphans::lost_owner,
         withheld,
     },
 };
@@ -67,7 +68,7 @@ impl Plan {
 pub(crate) struct Declare {
     pub(crate) declaration: UserDeclaration,
     pub(crate) why: Why,
-    /// A resource that is no more, and in whose name the user still is.
+    /// A resource that is no more, and in whose name the user still is; empty where it was left between two owners.
     pub(crate) stale_owner: Option<String>,
     /// What there is to say of the user once the broker is told.
     pub(crate) then: Plan,
@@ -306,7 +307,7 @@ fn tell(user: &CheckedUser, observed: &Observed, password: &Password) -> Plan {
         _ if declared.password_version != wanted.password_version => Why::Password,
         _ => Why::Permissions,
     };
-    declare(why, theirs.map(|owner| owner.uid.clone()), declaration)
+    declare(why, lost_owner(view, |uid| uid == user.uid), declaration)
 }
 
 fn declaration(user: &CheckedUser, password: &Password) -> UserDeclaration {

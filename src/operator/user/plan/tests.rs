@@ -230,6 +230,17 @@ async fn a_name_has_one_owner() {
 }
 
 #[tokio::test]
+async fn a_user_that_is_nobodys_is_taken_as_it_is_unless_it_was_left_between_two_owners() {
+    let user = user(SPEC);
+    // Retained, restored, and neither.
+    for (version, stale_owner) in [("u/1", None), ("", None), ("between-owners/u/1", Some(""))] {
+        let nobodys = UserDeclared { owner: None, password_version: version.to_owned(), permissions: Vec::new() };
+        let view = UserView { declared: Some(nobodys), ..view(&user) };
+        assert_eq!(declared(next(&user, &observed(SPEC, Some(view)))).stale_owner.as_deref(), stale_owner, "{version}");
+    }
+}
+
+#[tokio::test]
 async fn a_password_that_is_missing_stops_it_with_a_sentence() {
     let mut observed = observed(SPEC, None);
     observed.password = Some(Err("there is no Secret x".to_owned()));
