@@ -98,7 +98,7 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     }
     // A broker that hears nothing of the catalogue's leader may know of the past only.
     let Some(view) = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some()) else {
-        let replicas = wanted.max(there).max(held(&observed.claims)).max(may_still_vote(observed));
+        let replicas = wanted.max(there).max(held(kept(observed))).max(may_still_vote(observed));
         return Scale { replicas, step: Step::None };
     };
     let members: BTreeSet<u32> = view.nodes.iter().map(|node| node.ordinal).collect();
@@ -142,8 +142,7 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     };
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
     let away: Vec<u32> = (0..there).filter(goes).collect();
-    let runs = |ordinal: &u32| observed.pods.get(ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none());
-    let going: Vec<u32> = away.iter().copied().filter(runs).collect();
+    let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
     if going.is_empty() || observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
         return None;
     }
@@ -155,9 +154,20 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     ))
 }
 
+/// Whether a broker has a pod that is not being stopped.
+fn runs_on(observed: &Observed, ordinal: u32) -> bool {
+    observed.pods.get(&ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
+}
+
+/// The volumes that stay, or can be made to: one that was deleted lasts as long as its pod runs on, and no other pod gets it.
+fn kept(observed: &Observed) -> impl Iterator<Item = (&u32, &PersistentVolumeClaim)> {
+    let claims = observed.claims.iter();
+    claims.filter(move |(ordinal, claim)| claim.metadata.deletion_timestamp.is_none() || runs_on(observed, **ordinal))
+}
+
 /// As many brokers as there are volumes for that hold something.
-fn held(claims: &BTreeMap<u32, PersistentVolumeClaim>) -> u32 {
-    claims.iter().filter(|(_, claim)| !is_emptied(claim)).map(|(ordinal, _)| ordinal + 1).max().unwrap_or_default()
+fn held<'a>(claims: impl Iterator<Item = (&'a u32, &'a PersistentVolumeClaim)>) -> u32 {
+    claims.filter(|(_, claim)| !is_emptied(claim)).map(|(ordinal, _)| ordinal + 1).max().unwrap_or_default()
 }
 
 /// As many brokers as there are marked volumes for, while their cluster looks for a majority. A volume is marked before its broker
@@ -180,7 +190,7 @@ pub(crate) fn led_to_while_stopped(claims: &BTreeMap<u32, PersistentVolumeClaim>
     if crate::model::Flaw::HideStopped.is_set() {
         return 0;
     }
-    held(claims)
+    held(claims.iter())
 }
 
 /// What comes next about brokers that are to go, or are to stay after all.
@@ -451,6 +461,19 @@ mod tests {
         claim(&mut observed, 5, false);
         claim(&mut observed, 6, true);
         assert_eq!(decide(&wanted(3), &observed).replicas, 6);
+    }
+
+    #[test]
+    fn no_broker_is_started_for_a_deleted_volume_and_none_is_stopped_that_runs_on_one() {
+        let deleted = || serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        let mut observed = Observed { stateful_set: None, view: None, ..rolling(["new", "new", "new"]) };
+        for claim in observed.claims.values_mut() {
+            claim.metadata.deletion_timestamp = deleted();
+        }
+        assert_eq!(decide(&wanted(1), &observed).replicas, 3, "the volumes would go with their pods");
+        observed.pods.remove(&2);
+        observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
+        assert_eq!(decide(&wanted(1), &observed).replicas, 1);
     }
 
     #[test]
