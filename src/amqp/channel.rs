@@ -37,7 +37,8 @@ pub(crate) struct Consumer {
     pub(crate) queue: QueueName,
     /// Its client does not acknowledge: what it was sent is settled here.
     pub(crate) no_ack: bool,
-    /// Its `basic.cancel` waits behind a request. Some clients throw away what comes for it meanwhile.
+    /// Its `basic.cancel` waits behind a request. Some clients throw away what comes for it meanwhile, which matters only
+    /// with `no_ack`.
     pub(crate) is_cancelled: bool,
     /// What was held of its queue is on its way back. It stays paused meanwhile, or later messages would overtake these.
     pub(crate) is_giving_back: bool,
@@ -283,6 +284,15 @@ impl Channels {
         self.behind_bytes += frame.payload.len() + FRAME_OVERHEAD;
         slot.behind.push_back(frame);
         None
+    }
+
+    /// Whether a `basic.cancel` of this tag waits at this number. Nothing is decoded: thousands of frames may wait.
+    pub(crate) fn has_cancel_behind(&self, number: u16, tag: &str) -> bool {
+        // The tag stands between its length and `nowait`.
+        let cancels =
+            |method: &[u8]| matches!(method.strip_prefix(&CANCEL), Some([_, named @ .., _]) if named == tag.as_bytes());
+        let Some(slot) = self.slots.get(number) else { return false };
+        slot.behind.iter().any(|frame| frame.kind == FrameKind::Method && cancels(&frame.payload))
     }
 
     /// The next frame that waited behind a request, and does so no more.

@@ -69,6 +69,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         Ok::<_, Refusal>((consumer, Arc::new(Room { _memory: memory, _window: session.window(consumer) })))
     };
     let subscribed = move |link: &mut Link<'_, S, T>, subscribed: Result<(ConsumerId, Arc<Room>), Refusal>| {
+        // A cancel that came before now has found no consumer to mark.
+        let is_cancelled = no_ack && link.channels.has_cancel_behind(number, &tag);
         let channel = link.channel(number)?;
         let early = channel.early.take().unwrap_or_default();
         if let Ok((consumer, ref room)) = subscribed {
@@ -77,7 +79,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 tag: tag.clone(),
                 queue,
                 no_ack,
-                is_cancelled: false,
+                is_cancelled,
                 is_giving_back: false,
                 prefetch,
                 room: Arc::clone(room),

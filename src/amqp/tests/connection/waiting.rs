@@ -500,6 +500,42 @@ async fn no_queue_is_emptied_into_a_consumer_whose_cancel_waits() {
     assert_eq!(broker.depth("q"), Some((1, 0)));
 }
 
+#[tokio::test(start_paused = true)]
+async fn no_queue_is_emptied_into_a_consumer_that_is_cancelled_before_it_has_begun() {
+    for (cancelled, is_behind_a_publish) in [("c", false), ("c", true), ("cc", false)] {
+        let broker = FakeBroker::new();
+        let mut client = Client::with_channel(&broker).await;
+        client.open(2).await;
+        client.declare(1, "q").await;
+        client.publish(1, "q", b"kept").await;
+        client.sync(1).await;
+        broker.hold_subscriptions();
+        if is_behind_a_publish {
+            broker.hold_publishes();
+            client.publish(1, "nobody", b"m").await;
+        }
+        let consume = BasicConsume { queue: "q".into(), consumer_tag: "c".into(), no_ack: true, ..Default::default() };
+        client.send(1, consume).await;
+        client.send(1, BasicCancel { consumer_tag: cancelled.into(), nowait: false }).await;
+        client.sync(2).await;
+        broker.release_publishes();
+        let handed_out = broker.until(|broker| broker.depth("q") == Some((0, 1)));
+        tokio::time::timeout(Duration::from_secs(1), handed_out).await.unwrap();
+        // The delivery has come to the connection by its answer.
+        client.sync(2).await;
+        broker.release_subscriptions();
+        assert!(matches!(client.method(1).await, Method::BasicConsumeOk(_)));
+        let is_another = cancelled != "c";
+        if is_another {
+            assert_eq!(client.delivered(1).await.1, "kept");
+        }
+        let answer = client.method(1).await;
+        assert!(matches!(answer, Method::BasicCancelOk(_)), "{answer:?}");
+        client.sync(1).await;
+        assert_eq!(broker.depth("q"), Some((usize::from(!is_another), 0)));
+    }
+}
+
 #[tokio::test]
 async fn a_get_that_needs_no_acknowledgement_takes_nothing_for_a_client_whose_close_waits() {
     let closes: [(u16, Method); 2] = [(0, ConnectionClose::default().into()), (1, ChannelClose::default().into())];
