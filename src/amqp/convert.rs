@@ -10,6 +10,10 @@ use crate::{
     fault::{Code, Exception},
 };
 
+/// Stands for a header that is no number of a partition. No topic has so many, so that one with partitions refuses the message;
+/// for all other exchanges the header is the program's own, as in RabbitMQ.
+const NO_PARTITION: u32 = u32::MAX;
+
 impl From<Refusal> for Exception {
     fn from(refusal: Refusal) -> Self {
         let code = match &refusal {
@@ -22,6 +26,12 @@ impl From<Refusal> for Exception {
                      does not match that of the original declaration."
                 );
                 return Self::new(Code::ResourceLocked, sentence);
+            }
+            Refusal::NoPartition { partition: NO_PARTITION, partitions, .. } => {
+                let sentence = format!(
+                    "invalid header '{PARTITION_HEADER}': a whole number below {partitions} is needed, counted from 0"
+                );
+                return Self::new(Code::PreconditionFailed, sentence);
             }
             Refusal::NotFound { .. } => Code::NotFound,
             Refusal::Inequivalent { .. }
@@ -100,10 +110,7 @@ pub(crate) fn message(
 fn partition(properties: &Bytes) -> Result<Option<u32>, Exception> {
     let Some(value) = codec::header(properties, PARTITION_HEADER)? else { return Ok(None) };
     let number = value.as_integer().and_then(|number| u32::try_from(number).ok());
-    number.map(Some).ok_or_else(|| {
-        let sentence = format!("invalid header '{PARTITION_HEADER}': a whole number is needed, counted from 0");
-        Exception::new(Code::PreconditionFailed, sentence)
-    })
+    Ok(Some(number.unwrap_or(NO_PARTITION)))
 }
 
 /// The properties of a message of a log, which say where in it the message lies.
@@ -121,5 +128,38 @@ pub(crate) fn properties_to_amqp(properties: &Properties) -> &[u8] {
     match properties.format {
         PropertyFormat::None => &[],
         PropertyFormat::Amqp091 => &properties.bytes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::BufMut;
+
+    use super::*;
+    use crate::codec::{Table, Value, Writer};
+
+    /// Properties that have this header, and nothing else.
+    fn with(name: &'static str, value: Value) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_u16(1 << 13);
+        Table::default().with(name, value).write(&mut Writer::new(&mut out));
+        out.freeze()
+    }
+
+    #[test]
+    fn a_header_that_names_no_partition_is_refused_only_by_a_topic_that_has_some() {
+        let wanted = |value: Value| {
+            message(BasicPublish::default(), with(PARTITION_HEADER, value), Bytes::new(), "guest").unwrap().1
+        };
+        assert_eq!(wanted(Value::I64(3)), Some(3));
+        for foreign in [Value::from("eu-west"), Value::I64(-1), Value::I64(1 << 32)] {
+            let partition = wanted(foreign).unwrap();
+            let (name, virtual_host) = ("life".to_owned(), "/".to_owned());
+            let refused = Exception::from(Refusal::NoPartition { name, virtual_host, partition, partitions: 4 });
+            assert_eq!(
+                refused.text(),
+                "PRECONDITION_FAILED - invalid header 'x-partition': a whole number below 4 is needed, counted from 0"
+            );
+        }
     }
 }
