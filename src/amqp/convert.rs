@@ -8,6 +8,7 @@ use ferrymq_core::{
 use crate::{
     codec::{self, BasicPublish, DecodeError, PARTITION_HEADER},
     fault::{Code, Exception},
+    settings::{FRAME_MAX, MAX_MESSAGE_BYTES},
 };
 
 /// Stands for a header that is no number of a partition. No topic has so many, so that one with partitions refuses the message;
@@ -69,6 +70,29 @@ pub(crate) fn queue_name(name: ByteString) -> Result<QueueName, InvalidName> {
         return QueueName::new(name.replace(['\r', '\n'], ""));
     }
     QueueName::new(name)
+}
+
+/// Whether a broker takes a message from `user`, wherever it is to go: for who has to know that before publishing it.
+/// `properties` are flags and list as in a content header.
+///
+/// # Errors
+///
+/// The sentence that it would be refused with.
+pub fn check_publish(routing_key: &str, properties: Bytes, body_bytes: u64, user: &str) -> Result<(), String> {
+    let mut frame = BytesMut::new();
+    codec::put_content_header(&mut frame, 1, body_bytes, &properties);
+    codec::peek_frame(&frame, FRAME_MAX).map_err(|error| error.to_string())?;
+    body_size(body_bytes, MAX_MESSAGE_BYTES).map_err(|refused| refused.sentence)?;
+    let publish = BasicPublish { routing_key: routing_key.into(), ..BasicPublish::default() };
+    message(publish, properties, Bytes::new(), user).map(drop).map_err(|refused| refused.sentence)
+}
+
+/// Bytes that a content header announces, where they are no more than `most`.
+pub(crate) fn body_size(size: u64, most: u64) -> Result<usize, Exception> {
+    usize::try_from(size).ok().filter(|_| size <= most).ok_or_else(|| {
+        let sentence = format!("message size {size} is larger than configured max size {most}");
+        Exception::new(Code::PreconditionFailed, sentence)
+    })
 }
 
 /// A message, from its method, its properties and its body; and the partition that it is to go to, where it says so.

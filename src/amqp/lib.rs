@@ -72,6 +72,7 @@ mod unsettled;
 mod wire;
 
 pub use connection::{serve, serve_watched};
+pub use convert::check_publish;
 pub use counts::Counts;
 pub use pace::Pace;
 pub use settings::Settings;

@@ -6,6 +6,11 @@ use ferrymq_core::Memory;
 
 use crate::{Counts, Pace};
 
+/// [`Settings::frame_max`] of a broker.
+pub(crate) const FRAME_MAX: u32 = 131_072;
+/// [`Settings::max_message_bytes`] of a broker.
+pub(crate) const MAX_MESSAGE_BYTES: u64 = 16 * 1024 * 1024;
+
 /// Limits and names that a connection is served by.
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -52,11 +57,11 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            frame_max: 131_072,
+            frame_max: FRAME_MAX,
             channel_max: 2047,
             heartbeat: Duration::from_secs(60),
             handshake_timeout: Duration::from_secs(10),
-            max_message_bytes: 16 * 1024 * 1024,
+            max_message_bytes: MAX_MESSAGE_BYTES,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cluster_name: "ferrymq".to_owned(),
             memory: Memory::default(),

@@ -43,6 +43,7 @@ mod users;
 mod verify;
 
 pub use archives::{ArchiveOpenError, open_archive};
+pub use ferrymq_amqp::check_publish;
 pub use ferrymq_broker::{DataProblem, DataReport, FileReport, VerifyError};
 pub use metrics::sample_metrics;
 pub use start::{Running, StartError, read_configuration, start};

@@ -45,11 +45,7 @@ pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let channel = link.channel(number)?;
     let sentence = match &mut channel.incoming {
         Some(incoming @ Incoming { content: None, .. }) => {
-            let size = header.body_size;
-            let body_size = usize::try_from(size).ok().filter(|_| size <= most).ok_or_else(|| {
-                let sentence = format!("message size {size} is larger than configured max size {most}");
-                Exception::new(Code::PreconditionFailed, sentence)
-            })?;
+            let body_size = convert::body_size(header.body_size, most)?;
             incoming.content = Some(IncomingContent {
                 properties: header.properties,
                 kept: 0,

@@ -85,19 +85,22 @@ pub enum ImportError {
         /// The queue.
         queue: String,
     },
-    /// A message is larger than FerryMQ takes one.
+    /// FerryMQ would refuse a message.
     #[error(
-        "queue '{queue}' in RabbitMQ has a message of {bytes} bytes, and FerryMQ takes none of more than {most}; it stays \
-         there, with all that was not carried over yet. The same command with --window 1 gets as far as that message: take \
-         it out with another client then, by its size, as it need not be the first; and run the command again"
+        "queue '{queue}' in RabbitMQ has a message of {bytes} bytes, with the routing key {routing_key:?}, that FerryMQ does \
+         not take: {reason}; it stays there, with all that was not carried over yet. The same command with --window 1 gets \
+         as far as that message: take it out with another client then, by its size and its key, as it need not be the \
+         first; and run the command again"
     )]
-    TooLarge {
+    Unfit {
         /// The queue.
         queue: String,
         /// Bytes of its body.
         bytes: u64,
-        /// How many it may have.
-        most: u64,
+        /// Its routing key.
+        routing_key: String,
+        /// What a broker would say.
+        reason: String,
     },
     /// It is not known how far this was.
     #[error("{path} {reason}")]

@@ -3,6 +3,7 @@
 use lapin::{
     BasicProperties,
     message::Delivery,
+    protocol::basic::gen_properties,
     types::{AMQPValue, FieldTable, ShortString},
 };
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,17 @@ impl Message {
     /// Bytes of its body.
     pub(super) fn bytes(&self) -> u64 {
         u64::try_from(self.body.len()).unwrap_or(u64::MAX)
+    }
+
+    /// Whether FerryMQ takes it from `user`, by the broker's own rules.
+    ///
+    /// # Errors
+    ///
+    /// Why not.
+    pub(super) fn check(&self, user: &str) -> Result<(), String> {
+        let written = gen_properties::<Vec<u8>>(&self.properties)(Vec::<u8>::new().into());
+        let properties = written.map_err(|error| format!("its properties cannot be written: {error}"))?.write;
+        ferrymq_server::check_publish(self.routing_key.as_str(), properties.into(), self.bytes(), user)
     }
 }
 
@@ -195,6 +207,35 @@ mod tests {
         let message = message(given);
         assert_eq!(message.properties, BasicProperties::default().with_headers(headers(&["n"])));
         assert_eq!(message.without, Without { expiration: 1, user: 1, copies: 1 });
+    }
+
+    #[test]
+    fn it_is_known_beforehand_what_ferrymq_does_not_take() {
+        let plain = || message(BasicProperties::default());
+        let with = |name: &str, value: AMQPValue| {
+            let mut table = FieldTable::default();
+            table.insert(name.into(), value);
+            message(BasicProperties::default().with_headers(table))
+        };
+        let deep = (0..33).fold(AMQPValue::Void, |inner, _| AMQPValue::FieldArray(vec![inner].into()));
+        for (refused, why) in [
+            (Message { routing_key: "a\nb".into(), ..plain() }, "control character"),
+            (Message { routing_key: "a\0".into(), ..plain() }, "control character"),
+            (Message { body: vec![0; (16 << 20) + 1], ..plain() }, "larger than"),
+            (with("deep", deep), "nested deeper"),
+            (with("long", AMQPValue::LongString("x".repeat(128 << 10).as_str().into())), "frame too large"),
+        ] {
+            let said = refused.check("mover").unwrap_err();
+            assert!(said.contains(why), "{why}: {said}");
+        }
+        for fit in [
+            Message { body: vec![0; 16 << 20], ..plain() },
+            with("x-partition", AMQPValue::LongString("eu-west".into())),
+            with("CC", AMQPValue::Void),
+            message(BasicProperties::default().with_user_id("mover".into()).with_expiration("1".into())),
+        ] {
+            assert_eq!(fit.check("mover"), Ok(()));
+        }
     }
 
     #[test]

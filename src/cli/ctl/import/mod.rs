@@ -94,7 +94,7 @@ impl Errand {
 }
 
 /// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, a move
-/// leaves something for another run, a message cannot be read or is too large, or RabbitMQ may have more than it counts.
+/// leaves something for another run, a message cannot be read or is not taken, or RabbitMQ may have more than it counts.
 ///
 /// # Errors
 ///
@@ -157,7 +157,7 @@ async fn messages(
     let (mut done, mut unread) = (Vec::new(), Vec::new());
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
         let reached = match mover::run(errand, links, totals, queue).await {
-            Err(error @ (ImportError::Unreadable { .. } | ImportError::TooLarge { .. })) => {
+            Err(error @ (ImportError::Unreadable { .. } | ImportError::Unfit { .. })) => {
                 // At once as well: no report is printed where another queue fails.
                 let why = error.to_string();
                 errand.progress.say(&why);

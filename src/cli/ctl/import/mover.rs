@@ -34,14 +34,12 @@ use super::{
 const TRIES: u32 = 5;
 /// Before the first new one; doubled before each one after it.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Bytes that FerryMQ takes in the body of a message: `max_message_bytes` of its AMQP settings, which it tells no client.
-const MOST_BYTES: u64 = 16 << 20;
 
 /// Moves the messages of a queue until those are moved that it has now, or it is empty.
 ///
 /// # Errors
 ///
-/// Where a side refuses, is silent, or is lost again and again; or a message cannot be read, or is too large.
+/// Where a side refuses, is silent, or is lost again and again; or a message cannot be read, or FerryMQ would not take it.
 pub(super) async fn run(
     errand: &Errand,
     links: &mut Links,
@@ -253,8 +251,13 @@ impl Mover<'_> {
         let is_new = |message: &&Message| !known.take(&message.digest, message.redelivered);
         let new: Vec<&Message> = messages.iter().filter(is_new).collect();
         // Before any is published: FerryMQ's refusal would leave those in front of it in doubt, at each run.
-        if let Some(bytes) = new.iter().map(|message| message.bytes()).find(|bytes| *bytes > MOST_BYTES) {
-            return Err(ImportError::TooLarge { queue: self.reached.queue.clone(), bytes, most: MOST_BYTES });
+        for message in &new {
+            message.check(self.errand.user()).map_err(|reason| ImportError::Unfit {
+                queue: self.reached.queue.clone(),
+                bytes: message.bytes(),
+                routing_key: message.routing_key.as_str().to_owned(),
+                reason,
+            })?;
         }
         if !new.is_empty() {
             self.reached.stage = Stage::Publishing { count: u64::try_from(new.len()).unwrap_or(u64::MAX) };
