@@ -88,7 +88,7 @@ async fn attempt(
         count = totals.believed(from, reader.channel(), &queue.name, count).await?;
     }
     let left = count.messages;
-    let reached = match written {
+    let mut reached = match written {
         Some(reached) => reached,
         None => {
             let there = to.count(&to.channel().await?, &queue.name).await?.messages;
@@ -109,6 +109,8 @@ async fn attempt(
             false => ImportError::TriedTooOften { queue, deliveries, limit },
         });
     }
+    let count_again = || from.settled_count(reader.channel(), &queue.name);
+    let left = totals.after_acknowledging(&mut reached, left, from.patience, count_again).await?;
     let limit = queue.delivery_limit.filter(|_| errand.of.copy);
     let mut mover = Mover { errand, from, to, reader, writer, window, reached, limit, is_counted: false };
     mover.catch_up(left).await?;
@@ -154,8 +156,7 @@ impl Mover<'_> {
                 }
             }
             Stage::Confirmed { messages } => {
-                let known = u64::try_from(messages.len() + self.reached.known.len()).unwrap_or(u64::MAX);
-                let unless_taken = (self.reached.goal + known).saturating_sub(self.reached.moved);
+                let unless_taken = self.reached.unless_taken(messages.len());
                 let doubled = self.reached.known.add_confirmed(messages, left, unless_taken);
                 self.reached.doubled += u64::try_from(doubled).unwrap_or(u64::MAX);
             }

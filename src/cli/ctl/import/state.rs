@@ -189,6 +189,12 @@ impl Reached {
         }
     }
 
+    /// How many messages RabbitMQ has where it has not taken the acknowledgement of a `window`, and no others came or went.
+    pub(super) fn unless_taken(&self, window: usize) -> u64 {
+        let known = u64::try_from(window + self.known.len()).unwrap_or(u64::MAX);
+        (self.goal + known).saturating_sub(self.moved)
+    }
+
     /// One message more that FerryMQ has.
     pub(super) fn add(&mut self, digest: &Digest, bytes: u64, without: Without) {
         self.moved += 1;

@@ -18,6 +18,7 @@ use super::{
     management::Management,
     plan::{self, Plan},
     report::Row,
+    state::{Reached, Stage},
 };
 
 /// For so long one list serves all queues that seem empty: RabbitMQ asks each of its queues for it.
@@ -92,6 +93,45 @@ impl Totals {
             count = from.settled_count(channel, queue).await?;
         }
         Ok(count)
+    }
+
+    /// How many messages a queue has that was counted as `left`. Where a move was stopped as it acknowledged, one window fewer
+    /// is also what is counted while RabbitMQ has yet to take that window back from the lost connection. So that is believed
+    /// only once the total says the same, or the count another thing; after `patience` the window is among what may come twice.
+    ///
+    /// # Errors
+    ///
+    /// Where RabbitMQ cannot be asked.
+    pub(super) async fn after_acknowledging<F: Future<Output = Result<Count, ImportError>>>(
+        &mut self,
+        reached: &mut Reached,
+        left: u64,
+        patience: Duration,
+        count_again: impl Fn() -> F,
+    ) -> Result<u64, ImportError> {
+        let Stage::Confirmed { messages } = &reached.stage else { return Ok(left) };
+        let window = u64::try_from(messages.len()).unwrap_or(u64::MAX);
+        if reached.unless_taken(messages.len()).checked_sub(left) != Some(window) {
+            return Ok(left);
+        }
+        let began = Instant::now();
+        loop {
+            self.list().await?;
+            // An older total has the window in it, so that it only takes longer; unless it lacks what came just before.
+            if self.queues.get(&reached.queue).is_some_and(|total| total.all == left) {
+                return Ok(left);
+            }
+            let now = count_again().await?;
+            // Nothing is also the count of a quorum queue whose leader does not answer.
+            if now.messages != left && now != Count::NOTHING {
+                return Ok(now.messages);
+            }
+            if began.elapsed() >= patience {
+                reached.doubled += window;
+                return Ok(left);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
     }
 
     /// Makes sure that a copy still holds the `read` messages that it got of a classic queue by `channel`. One whose leader
@@ -226,7 +266,11 @@ mod tests {
     };
 
     use super::*;
-    use crate::ctl::import::side::{Endpoint, Side};
+    use crate::ctl::import::{
+        digest::Digest,
+        side::{Endpoint, Side},
+        state::Move,
+    };
 
     fn total(queue: &str) -> Option<Total> {
         Total::of(&serde_json::from_str::<Value>(queue).unwrap())
@@ -258,33 +302,53 @@ mod tests {
         assert_eq!(why(2, Some(0), true), Some(FILLED));
     }
 
-    /// A management API with one queue, which has slipped away for whoever reads in pages.
-    async fn answer_with_slipping_pages(listener: TcpListener) {
+    /// A management API that has this `list` of queues, which have slipped away for whoever reads in pages.
+    async fn answer_with_slipping_pages(listener: TcpListener, list: String) {
         loop {
             let mut socket = BufReader::new(listener.accept().await.unwrap().0);
             let mut request = String::new();
             while !request.ends_with("\r\n\r\n") {
                 assert_ne!(socket.read_line(&mut request).await.unwrap(), 0);
             }
-            let body = if request.contains("page=") {
-                r#"{"items":[],"page_count":1}"#
-            } else {
-                r#"[{"name":"new","type":"quorum","durable":true,"auto_delete":false,"exclusive":false}]"#
-            };
+            let body = if request.contains("page=") { r#"{"items":[],"page_count":1}"# } else { list.as_str() };
             let answer =
                 format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
             socket.write_all(answer.as_bytes()).await.unwrap();
         }
     }
 
-    #[tokio::test]
-    async fn a_new_queue_does_not_slip_between_two_pages() {
+    async fn listing(list: &str) -> Totals {
         ferrymq_tls::install();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(answer_with_slipping_pages(listener));
+        tokio::spawn(answer_with_slipping_pages(listener, list.to_owned()));
         let from = Endpoint::new(Side::RabbitMq, &"amqp://mover:secret@rabbit".parse().unwrap(), None).unwrap();
-        let totals = Totals::new(Management::new(&base, &from, None).unwrap(), "/");
+        Totals::new(Management::new(&base, &from, None).unwrap(), "/")
+    }
+
+    #[tokio::test]
+    async fn a_new_queue_does_not_slip_between_two_pages() {
+        let totals =
+            listing(r#"[{"name":"new","type":"quorum","durable":true,"auto_delete":false,"exclusive":false}]"#).await;
         assert_eq!(totals.movable().await.unwrap(), BTreeSet::from(["new".to_owned()]));
+    }
+
+    /// What is left and what may come twice, where three of ten were being acknowledged, and seven were counted.
+    async fn after_counting_seven(held: u64, counted_again: u64) -> (u64, u64) {
+        let mut totals =
+            listing(&format!(r#"[{{"name":"paid","messages_ready":7,"messages_unacknowledged":{held}}}]"#)).await;
+        let mut reached = Reached::begun(&Move::new("rabbit".to_owned(), "ferry".to_owned(), false), "paid", 10, 0);
+        (reached.moved, reached.stage) = (3, Stage::Confirmed { messages: vec![Digest::default(); 3] });
+        let count_again = || std::future::ready(Ok(Count { messages: counted_again, consumers: 0 }));
+        let left = totals.after_acknowledging(&mut reached, 7, Duration::ZERO, count_again).await.unwrap();
+        (left, reached.doubled)
+    }
+
+    #[tokio::test]
+    async fn a_window_that_is_not_back_yet_is_not_taken_for_acknowledged() {
+        assert_eq!(after_counting_seven(0, 7).await, (7, 0), "it was acknowledged");
+        assert_eq!(after_counting_seven(3, 10).await, (10, 0), "it comes back late");
+        assert_eq!(after_counting_seven(3, 7).await, (7, 3), "it stays held");
+        assert_eq!(after_counting_seven(3, 0).await, (7, 3), "no leader answers");
     }
 }
