@@ -335,11 +335,11 @@ impl Client {
         self.get(routes::SAFE_TO_STOP).await
     }
 
-    /// Gives all that the node leads to others.
+    /// Gives all that the node leads to others; what no other can lead now stays.
     ///
     /// # Errors
     ///
-    /// [`CallError`].
+    /// [`CallError`], also where the node has run out of time.
     pub async fn hand_over(&self) -> Result<(), CallError> {
         let timeout = self.timeout.max(HAND_OVER_TIMEOUT);
         let (status, body) = self.call(Method::POST, routes::HAND_OVER, Bytes::new(), timeout).await?;

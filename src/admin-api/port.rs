@@ -26,8 +26,8 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
     /// Whether this node may stop now.
     fn safe_to_stop(&self) -> impl Future<Output = Result<Safety, AdminError>> + Send;
 
-    /// Gives all that this node leads to others; until it is started again, it gets only what a leader cannot keep. Returns when
-    /// done, or after 20 seconds.
+    /// Gives all that this node leads to others; until it is started again, it gets only what a leader cannot keep. What no
+    /// other can lead now stays here. Returns when done; after 20 seconds it fails as unavailable, and can be asked again.
     fn hand_over(&self) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Empties a node, or lets it have its share again; returns when that is decided.

@@ -22,7 +22,7 @@ pub const FORM: &str = "/admin/v1/form";
 /// `GET`: [`Safety`](crate::Safety).
 pub const SAFE_TO_STOP: &str = "/admin/v1/safe-to-stop";
 
-/// `POST`, without a body: 204, after at most 20 seconds.
+/// `POST`, without a body: 204 when done, or 503 where it is not after 20 seconds.
 pub const HAND_OVER: &str = "/admin/v1/hand-over";
 
 /// `PUT` a [`Draining`](crate::Draining): 204, as soon as it is decided.

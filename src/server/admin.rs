@@ -145,8 +145,14 @@ impl AdminPort for Port {
 
     async fn hand_over(&self) -> Result<(), AdminError> {
         self.formed()?;
-        self.node.hand_over().await;
-        Ok(())
+        if self.node.hand_over().await {
+            return Ok(());
+        }
+        Err(AdminError::new(
+            Reason::Unavailable,
+            "not all that this broker leads was handed over in time: where it stops now, those queues wait for an election. \
+             `ferrymq ctl cluster` shows what it leads; try again",
+        ))
     }
 
     async fn drain(&self, Draining { ordinal, draining }: Draining) -> Result<(), AdminError> {

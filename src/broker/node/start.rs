@@ -480,21 +480,15 @@ impl Node {
     }
 
     /// Gives all that this node leads to others, and takes nothing for two minutes; from then on only what a leader cannot keep.
-    /// Returns when done, or after 20 seconds.
-    pub async fn hand_over(&self) {
+    /// What no other can lead now stays here. Returns when done, or after 20 seconds; gives whether it was done.
+    pub async fn hand_over(&self) -> bool {
         self.0.willingness.note_stop();
         self.0.tell_all_leads();
-        // Leaders give way at once where they can; where they cannot, they are asked again.
-        let mut tries = interval(Duration::from_millis(200));
-        let given_away = async {
-            tries.tick().await;
-            while self.0.give_leadership_away().await {
-                tries.tick().await;
-            }
-        };
-        if timeout(HAND_OVER, given_away).await.is_err() {
+        let is_done = is_given_away(|| self.0.give_leadership_away()).await;
+        if !is_done {
             tracing::warn!("not all that this broker leads was handed over in time");
         }
+        is_done
     }
 
     /// Lets nothing more be delivered to clients of this node, so that they can settle what they hold.
@@ -544,5 +538,31 @@ impl Inner {
         while !self.all_outboxes().iter().all(|outbox| outbox.is_idle()) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+    }
+}
+
+/// Whether `give_away` has nothing left within [`HAND_OVER`]. Leaders give way at once where they can; where they cannot, they
+/// are asked again.
+async fn is_given_away<F: Future<Output = bool>>(give_away: impl Fn() -> F) -> bool {
+    let mut tries = interval(Duration::from_millis(200));
+    let given_away = async {
+        tries.tick().await;
+        while give_away().await {
+            tries.tick().await;
+        }
+    };
+    timeout(HAND_OVER, given_away).await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::is_given_away;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hand_over_that_runs_out_of_time_is_not_done() {
+        assert!(is_given_away(|| ready(false)).await);
+        assert!(!is_given_away(|| ready(true)).await);
     }
 }

@@ -56,6 +56,7 @@ pub enum Command {
     /// Says whether the broker may stop without a shard losing its majority; ends with 0 only where it may.
     SafeToStop,
     /// Gives all that the broker leads to others; until it is started again, it gets only what a leader cannot keep.
+    /// What no other can lead stays. Ends with 1 where that is not done within 20 seconds.
     HandOver,
     /// Empties a broker: all that it holds goes to the others, one shard after the other, while clients go on.
     ///

@@ -137,7 +137,7 @@ pub async fn run(arguments: &Arguments) -> Result<Answer, CtlError> {
 /// Called before the pod stops. A node without a cluster has nothing to hand over, and may stop.
 async fn hand_over(client: &Client) -> Result<String, CtlError> {
     match client.hand_over().await {
-        Ok(()) => Ok("this broker leads nothing any more\n".to_owned()),
+        Ok(()) => Ok("this broker has handed over all that another one can lead now\n".to_owned()),
         Err(error) if error.refusal().is_some_and(|refusal| refusal.reason == Reason::NotFormed) => {
             Ok("this broker belongs to no cluster: it leads nothing\n".to_owned())
         }

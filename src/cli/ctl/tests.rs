@@ -150,6 +150,14 @@ async fn a_broker_without_a_cluster_hands_over_nothing_and_may_stop() {
 }
 
 #[tokio::test]
+async fn a_broker_that_has_handed_over_may_still_lead_what_no_other_can() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = broker(folder.path(), "200 OK", "").await;
+    let answer = run(&typed(&format!("hand-over --config {config}"))).await.unwrap();
+    assert_eq!(answer.text, "this broker has handed over all that another one can lead now\n");
+}
+
+#[tokio::test]
 async fn the_exit_code_says_whether_a_broker_is_safe_to_stop() {
     let folder = tempfile::tempdir().unwrap();
     for (body, text, exit_code) in [
