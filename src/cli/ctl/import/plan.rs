@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ferrymq_server::RoutingKey;
 use serde_json::{Map, Value};
 
 use super::{
@@ -235,6 +236,10 @@ fn plan_binding(binding: &Binding, definitions: &Definitions, plan: &mut Plan) {
     if !source_is_there {
         return plan.leave("binding", &name, format!("'{routing_key}', of an exchange that is not carried over"));
     }
+    if let Err(invalid) = RoutingKey::new(routing_key.clone()) {
+        let why = format!("{routing_key:?} is no key in FerryMQ: {invalid}; bind the queue with another one");
+        return plan.leave("binding", &name, why);
+    }
     plan.bindings.push(NewBinding {
         exchange: source.clone(),
         queue: destination.clone(),
@@ -345,6 +350,19 @@ mod tests {
                 ("users", ""),
             ]
         );
+    }
+
+    #[test]
+    fn a_binding_whose_key_ferrymq_would_refuse_is_said_and_the_others_are_made() {
+        let exchanges = r#"[{"name":"orders","type":"topic","durable":true,"auto_delete":false,"internal":false}]"#;
+        let queues = r#"[{"name":"q","durable":true,"auto_delete":false}]"#;
+        let bindings = r#"[
+            {"source":"orders","destination":"q","destination_type":"queue","routing_key":"paid\n"},
+            {"source":"orders","destination":"q","destination_type":"queue","routing_key":"paid"}]"#;
+        let plan = plan(&definitions(exchanges, queues, bindings), &["q".to_owned()]);
+        let made: Vec<_> = plan.bindings.iter().map(|binding| &*binding.routing_key).collect();
+        assert_eq!(made, ["paid"]);
+        assert!(why(&plan)[0].starts_with(r#""paid\n" is no key in FerryMQ"#), "{plan:?}");
     }
 
     #[test]
