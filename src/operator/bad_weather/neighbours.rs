@@ -105,6 +105,32 @@ async fn what_somebody_else_has_under_the_name_of_an_authority_signs_nothing_and
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_old_copy_of_the_config_map_that_has_no_owner_is_not_put_back() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|_| {});
+    under(&server, async {
+        let image = || {
+            server.object("statefulsets/orders").unwrap()["spec"]["template"]["spec"]["containers"][0]["image"].clone()
+        };
+        sleep(MINUTE).await;
+        let mut copy = server.object("configmaps/orders-config").unwrap();
+        copy["metadata"]["ownerReferences"] = json!([]);
+        server.ask_for("image", json!("ferrymq:newer"));
+        sleep(MINUTE).await;
+        assert_eq!(image(), "ferrymq:newer");
+
+        server.ask_for("upgrade", json!({"approval": "Manual"}));
+        server.keep("/api/v1/namespaces/shop/configmaps/orders-config", copy);
+        sleep(MINUTE).await;
+        server.remove("configmaps/orders-config");
+        sleep(MINUTE).await;
+        assert!(server.has("configmaps/orders-config"));
+        assert_eq!(image(), "ferrymq:newer", "pods that are made anew are as they were then");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn who_makes_a_backup_has_no_pod_of_others_deleted() {
     let server = ApiServer::new(Weather::Fine);
     let theirs = json!({"apiVersion": "v1", "kind": "Pod", "status": {"phase": "Succeeded"},

@@ -31,7 +31,7 @@ use crate::{
         event_reads::events,
         machine_reads::{addresses, machines, zones},
         machines::{Machine, OnLostMachine},
-        recipe::Recipe,
+        recipe::{Recipe, can_be_recorded},
         scale::led_to_while_stopped,
         surplus::{self, Surplus},
         volumes::is_bound,
@@ -92,7 +92,7 @@ pub(crate) struct Observed {
     pub(crate) backups: Option<Vec<Arc<Backup>>>,
     /// Secrets of its authorities that somebody deleted, by name, as they were.
     pub(crate) lost_authorities: BTreeMap<String, Secret>,
-    /// What its pods are made of, where somebody deleted that or changed it.
+    /// What its pods are made of, where somebody deleted that, changed it, or took its owner off.
     pub(crate) lost_recipe: Option<Recipe>,
 }
 
@@ -236,7 +236,8 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         lost_authorities,
         ..Observed::default()
     };
-    match Recipe::kept(&name, &observed) {
+    // One that is not the cluster's own may be an old copy, which is not to be put back when it is deleted.
+    match Recipe::kept(&name, &observed).filter(|_| can_be_recorded(&name, &uid, &observed)) {
         Some(recipe) => context.remembered.keep_recipe(&uid, recipe, &context.clusters),
         None => observed.lost_recipe = context.remembered.recipe(&uid),
     }

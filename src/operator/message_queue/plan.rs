@@ -251,16 +251,21 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         Some(Update { id, image, by_operator: target.by_operator, brokers, gate })
     };
     let all = || observed.pods.keys().copied().collect();
+    // Trials, and the listeners that clients are led to, go by the record: no pod is to get ahead of it.
+    let is_recorded = recipe::can_be_recorded(&cluster.name, &cluster.uid, observed);
     if before.mark == mark && running == image {
         let outdated = yet_to_restart(cluster, observed);
         // What was begun goes on as what it was begun as.
         let begun = Target { by_operator: false, image: &running, mark: &mark };
         let update = if !outdated.is_empty() {
-            plan(
-                begun,
-                outdated,
-                if loses_certificate { Gate::Certificate } else { gate(cluster, begun, approved, now) },
-            )
+            let gate = if !is_recorded {
+                Gate::Record
+            } else if loses_certificate {
+                Gate::Certificate
+            } else {
+                gate(cluster, begun, approved, now)
+            };
+            plan(begun, outdated, gate)
         } else if asked.is_none() && brought != running {
             plan(newer, all(), gate_of_newer)
         } else {
@@ -270,6 +275,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     }
     let target = Target { mark: &mark, image: &image, by_operator: before.mark == mark };
     let gate = match restores(cluster, observed, &before, was_restoring) {
+        _ if !is_recorded => Gate::Record,
         Some(true) => Gate::Restore,
         _ if loses_certificate => Gate::Certificate,
         // What cannot start is not kept until a window opens.

@@ -15,10 +15,10 @@ use crate::{
         access::{self, narrowed},
         build::input,
         dereference::Observed,
-        trial::{Refused, Served, Trial},
+        trial::{self, Refused, Served, Trial},
     },
     names::{self, CONFIG_ANNOTATION, INPUT_ANNOTATION, OWN_PORTS},
-    objects::Kind,
+    objects::{Kind, controller},
     plain,
 };
 
@@ -55,10 +55,23 @@ pub(crate) struct Recipe {
 
 impl Recipe {
     /// What was decided last. Where somebody took that away or changed it, what is remembered of it; else what the StatefulSet
-    /// has.
+    /// has. A record that cannot be written may be an old copy, and would stay one: what is remembered goes before it, and neither
+    /// counts where it does not know of what the StatefulSet has.
     pub(crate) fn read(cluster: &Cluster, observed: &Observed) -> Option<Self> {
-        let kept = Self::kept(&cluster.name, observed).or_else(|| observed.lost_recipe.clone());
-        kept.or_else(|| Self::of_stateful_set(cluster, observed))
+        let (kept, lost) = (Self::kept(&cluster.name, observed), observed.lost_recipe.clone());
+        let live = Self::of_stateful_set(cluster, observed);
+        if can_be_recorded(&cluster.name, &cluster.uid, observed) {
+            return kept.or(lost).or(live);
+        }
+        let tries = trial::is_under_way(observed);
+        lost.into_iter().chain(kept).find(|it| live.as_ref().is_none_or(|live| it.knows_of(live, tries))).or(live)
+    }
+
+    /// Whether the other one is this; or, while one broker `tries` something, what there was before this.
+    fn knows_of(&self, other: &Self, tries: bool) -> bool {
+        let is_it = |mark: &str, template: &PodTemplateSpec| mark == other.mark && image(template) == other.image();
+        is_it(&self.mark, &self.template)
+            || (tries && self.served.as_ref().is_some_and(|it| is_it(&it.mark, &it.template)))
     }
 
     /// What the ConfigMap has, where the operator wrote it.
@@ -91,6 +104,12 @@ impl Recipe {
     pub(crate) fn image(&self) -> Option<&str> {
         image(&self.template)
     }
+}
+
+/// Whether what is decided gets into the ConfigMap: one that is not the cluster's own is not written.
+pub(crate) fn can_be_recorded(cluster: &str, uid: &str, observed: &Observed) -> bool {
+    let there = observed.objects.get(&(Kind::ConfigMap, names::config_map(cluster)));
+    there.is_none_or(|there| controller(there).is_some_and(|owner| owner.uid == uid))
 }
 
 /// What only those can write who know the cluster's token: HMAC-SHA-256, in hexadecimal digits.

@@ -128,6 +128,11 @@ pub(crate) fn next(
     Some(Trial { served, tried, refused })
 }
 
+/// Whether the StatefulSet says that one broker tries something.
+pub(super) fn is_under_way(observed: &Observed) -> bool {
+    observed.stateful_set.as_ref().is_some_and(|set| set.annotations().contains_key(TRIED_ANNOTATION))
+}
+
 /// Whether a pod stops or is missing, and is about to be made of what the StatefulSet has.
 pub(super) fn is_one_made_anew(observed: &Observed) -> bool {
     (0..observed.replicas())
@@ -138,7 +143,7 @@ pub(super) fn is_one_made_anew(observed: &Observed) -> bool {
 /// The revision of pods that are made of this, and whether it is being tried; none where Kubernetes has yet to say it.
 fn revision<'a>(recipe: &Recipe, observed: &'a Observed) -> Option<(&'a str, bool)> {
     let set = observed.stateful_set.as_ref()?;
-    let is_tried = set.annotations().contains_key(TRIED_ANNOTATION);
+    let is_tried = is_under_way(observed);
     let has_it = || {
         set.annotations().get(INPUT_ANNOTATION) == Some(&recipe.mark)
             && set.spec.as_ref().and_then(|spec| image(&spec.template)) == recipe.image()

@@ -36,6 +36,8 @@ pub(crate) enum Gate {
     Restore,
     /// When the certificate can be used that somebody else makes: brokers have another one, and would start without any.
     Certificate,
+    /// When the ConfigMap is the cluster's own again: what is decided could not be recorded there.
+    Record,
 }
 
 /// What is to be run, and who wants it.

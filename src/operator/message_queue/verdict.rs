@@ -368,6 +368,14 @@ fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&Format
                 let message = format!("{to_be}, when the certificate that spec.tls asks for can be used: {why}");
                 verdict(kind, false, Reason::RestartWaits, message)
             }
+            Gate::Record => {
+                let name = names::config_map(&cluster.name);
+                let message = format!(
+                    "{to_be}, when ConfigMap {name} is this MessageQueue's own again, or gone: what pods are made of is \
+                     recorded there"
+                );
+                verdict(kind, false, Reason::RestartWaits, message)
+            }
             Gate::Open => {
                 let now = done.restarted.as_ref().map(|name| format!("; {name} restarts now")).unwrap_or_default();
                 verdict(kind, false, Reason::RestartingBrokers, format!("{to_be}{now}"))

@@ -413,3 +413,73 @@ fn a_pod_that_comes_back_as_it_was_again_and_again_keeps_no_other_from_being_rep
     starting_since("11:30:00", 0, &mut observed);
     assert_eq!(overdue_of(NEWER, &observed).restart, Restart::Replace(0), "nobody is served by waiting");
 }
+
+/// The ConfigMap has lost its owner, and is written no more.
+fn disown(observed: &mut Observed) {
+    let map = observed.objects.get_mut(&(Kind::ConfigMap, names::config_map("orders"))).unwrap();
+    map.metadata.owner_references = None;
+}
+
+/// The image that the StatefulSet is written with.
+fn image_written(spec: &str, plan: &Plan, observed: &Observed) -> Value {
+    written(spec, plan, observed, Kind::StatefulSet, "orders")["spec"]["template"]["spec"]["containers"][0]["image"]
+        .clone()
+}
+
+#[test]
+fn nothing_new_reaches_pods_while_it_cannot_be_recorded() {
+    let moved = "{storage: {size: 1Gi}, image: 'ferrymq:2', listeners: [{name: amqp, protocol: amqp, port: 5673}]}";
+    let mut observed = serving();
+    disown(&mut observed);
+    let plan = next_of(moved, &observed, "ferrymq:1");
+    assert_eq!(image_written(moved, &plan, &observed), "ferrymq:1", "pods leave the port that clients are led to");
+    assert_eq!(plan.listeners, cluster(THREE).listeners);
+    assert_eq!(plan.update.unwrap().gate, Gate::Record);
+
+    observed.objects.remove(&(Kind::ConfigMap, names::config_map("orders")));
+    assert_eq!(image_written(moved, &next_of(moved, &observed, "ferrymq:1"), &observed), "ferrymq:2");
+}
+
+#[test]
+fn no_broker_is_restarted_and_a_trial_stays_with_one_while_nothing_can_be_recorded() {
+    let mut observed = just_asked_for(NEWER);
+    disown(&mut observed);
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    assert_eq!(
+        next_of(NEWER, &observed, "ferrymq:1").restart,
+        Restart::Hold,
+        "a refusal would be tried without a pause"
+    );
+
+    with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
+    for spec in [NEWER, UNSIGNED] {
+        assert_eq!(image_written(spec, &next_of(spec, &observed, "ferrymq:1"), &observed), "ferrymq:1", "{spec}");
+    }
+}
+
+#[test]
+fn an_old_copy_of_the_record_that_has_no_owner_takes_no_pod_back() {
+    let mut observed = on_the_way_to_newer(["new", "new", "new"]);
+    observed.objects = serving().objects;
+    disown(&mut observed);
+    let plan = next_of(NEWER, &observed, "ferrymq:1");
+    assert_eq!(image_written(NEWER, &plan, &observed), "ferrymq:2");
+    assert_eq!(plan.update, None);
+}
+
+#[test]
+fn an_old_copy_of_the_record_that_has_no_owner_brings_back_no_trial_that_was_given_up() {
+    let mut observed = serving();
+    observed.objects = just_asked_for(UNSIGNED).objects;
+    disown(&mut observed);
+    assert_eq!(image_written(THREE, &next_of(THREE, &observed, "ferrymq:1"), &observed), "ferrymq:1");
+}
+
+#[test]
+fn a_stateful_set_is_made_anew_of_what_is_remembered_and_not_of_a_copy_that_has_no_owner() {
+    let mut observed = on_the_way_to_newer(["new", "new", "new"]);
+    observed.lost_recipe = Recipe::kept("orders", &observed);
+    (observed.objects, observed.stateful_set) = (serving().objects, None);
+    disown(&mut observed);
+    assert_eq!(image_written(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &observed), "ferrymq:2");
+}
