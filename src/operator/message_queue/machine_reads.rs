@@ -94,7 +94,8 @@ async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
     if hosts.is_empty() {
         return None;
     }
-    let selected = ListParams::default().labels(&format!("{HOST_NAME} in ({})", hosts.join(","))).limit(1);
+    // Not in pages: one of them may be empty though more follow.
+    let selected = ListParams::default().labels(&format!("{HOST_NAME} in ({})", hosts.join(",")));
     let left = Api::<Node>::all(context.client.clone()).list_metadata(&selected).await.ok()?;
     left.items.is_empty().then_some(hosts)
 }
