@@ -110,7 +110,8 @@ impl Archive {
     ///
     /// # Errors
     ///
-    /// [`ArchiveError`]; an object there whose name is not one of a part is [`Problem::Foreign`].
+    /// [`ArchiveError`]; an object there whose name is not one of a part is [`Problem::Foreign`], as it may be one that was
+    /// renamed; but for what no list of a [`Destination`] has.
     pub async fn log_from(&self, group: u32, index: u64) -> Result<Vec<u64>, ArchiveError> {
         let folder = self.folder_of_log(group);
         let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));

@@ -3,7 +3,10 @@
 use std::{error::Error, io, iter::successors, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, future::BoxFuture};
+use futures::{
+    Stream, StreamExt as _, TryStreamExt as _,
+    future::{BoxFuture, ready},
+};
 use object_store::{
     Certificate, ClientOptions, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
     RetryConfig, aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder,
@@ -30,6 +33,9 @@ const CALL_WITHIN: Duration = Duration::from_secs(60);
 const MOST_OBJECT_BYTES: u64 = MOST_BYTES as u64 + (1 << 20);
 
 /// A store or directory that objects are written to and read from. Cheap to clone.
+///
+/// No list has what stores and file systems put there by themselves: the marker of the folder that is listed, and whatever has a
+/// name that begins with a dot, or lies in a folder that has. An archive makes no such name.
 #[derive(Debug, Clone)]
 pub struct Destination {
     place: Arc<Place>,
@@ -246,7 +252,7 @@ impl Destination {
     pub async fn folders(&self, folder: &str) -> Result<Vec<String>, DestinationError> {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
-        let (store, directory) = (self.store.clone(), self.directory.clone());
+        let (store, directory, listed) = (self.store.clone(), self.directory.clone(), path.clone());
         let list = self.turns.call(async move {
             match directory {
                 Some(directory) => directory.folders(path).await,
@@ -255,7 +261,7 @@ impl Destination {
         });
         let found = self.within(&action, list).await?;
         let found = found.map_err(|error| self.error(action, &error))?;
-        Ok(found.into_iter().map(String::from).collect())
+        Ok(found.into_iter().filter(|name| may_be_of_archive(&listed, name)).map(String::from).collect())
     }
 
     /// When the last of the objects in a folder was written, in milliseconds since 1970 by the destination's clock; none where
@@ -287,11 +293,13 @@ impl Destination {
 
     /// Lists a folder in turns: all of it, or what comes after a name.
     fn objects(&self, folder: Path, after: Option<Path>) -> Objects {
-        self.turns.list(match (self.directory.clone(), after) {
+        let listed = folder.clone();
+        let all = self.turns.list(match (self.directory.clone(), after) {
             (Some(directory), after) => directory.list(folder, after),
             (None, Some(after)) => self.store.list_with_offset(Some(&folder), &after),
             (None, None) => self.store.list(Some(&folder)),
-        })
+        });
+        Box::pin(all.try_filter(move |object| ready(may_be_of_archive(&listed, &object.location))))
     }
 
     async fn within<T>(&self, action: &str, call: impl Future<Output = T>) -> Result<T, DestinationError> {
@@ -330,6 +338,12 @@ impl Destination {
     fn trouble(&self, action: String, reason: String, trouble: Trouble) -> DestinationError {
         DestinationError { action, place: self.place.to_string(), reason, trouble }
     }
+}
+
+/// Whether a name in the list of a folder counts. The marker `folder/` comes from the library without its slash.
+fn may_be_of_archive(folder: &Path, name: &Path) -> bool {
+    let mut below = name.parts().skip(folder.parts().count());
+    name != folder && !below.any(|part| AsRef::<str>::as_ref(&part).starts_with('.'))
 }
 
 fn store_of(place: &Place) -> object_store::Result<Arc<dyn ObjectStore>> {
@@ -442,6 +456,15 @@ mod tests {
         destination.directory = Some(Directory::at(std::path::Path::new("/proc")).unwrap());
         let error = destination.put_new("part", Bytes::from_static(b"content")).await.unwrap_err();
         assert!(error.to_string().contains("folder /proc cannot be synced"), "{error}");
+    }
+
+    #[test]
+    fn the_marker_of_a_folder_is_nothing_in_it() {
+        let counts =
+            |folder: &str, name: &str| may_be_of_archive(&Path::parse(folder).unwrap(), &Path::parse(name).unwrap());
+        assert!(!counts("a/log", "a/log/"));
+        assert!(counts("a/log", "a/log/1"));
+        assert!(counts(".a/log", ".a/log/1"), "a cluster's folder may have any name");
     }
 
     /// A broker's own disk, and the names of the others, need the same threads.

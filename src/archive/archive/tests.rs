@@ -73,6 +73,26 @@ async fn what_is_of_somebody_else_is_said() {
 }
 
 #[tokio::test]
+async fn what_file_systems_put_there_is_in_no_list() {
+    let directory = TempDir::new().unwrap();
+    let archive = archive_in(directory.path(), None);
+    archive.put_log(part(3, 1, 5)).await.unwrap();
+    for other in [
+        "shards/0000000003/log/.DS_Store",
+        "shards/0000000003/log/.snapshot/hourly/00000000000000000002",
+        "shards/.snapshot/hourly",
+        "backups/.nfs0001",
+    ] {
+        let file = directory.path().join(archive.cluster()).join(other);
+        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
+        std::fs::write(file, "mine").unwrap();
+    }
+    assert_eq!(archive.log_from(3, 0).await.unwrap(), [1]);
+    assert_eq!(archive.groups().await.unwrap(), [3]);
+    assert!(archive.backups().await.unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn only_what_the_archive_names_is_removed_as_a_base() {
     let directory = TempDir::new().unwrap();
     let archive = archive_in(directory.path(), None);
