@@ -363,13 +363,15 @@ impl Archive {
         self.put_json(self.name_of_backup(&backup.name), backup).await
     }
 
-    /// The names of the backups, in order.
+    /// The names of the backups, in order. What has a name that no backup can have is left out.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
     pub async fn backups(&self) -> Result<Vec<String>, ArchiveError> {
-        self.names_in(&format!("{}/backups", self.cluster)).await
+        let mut names = self.names_in(&format!("{}/backups", self.cluster)).await?;
+        names.retain(|name| Backup::is_name(name));
+        Ok(names)
     }
 
     /// A backup.

@@ -25,6 +25,16 @@ pub struct Backup {
     pub bytes: u64,
 }
 
+impl Backup {
+    /// Whether a backup can have this name, which is part of the name of an object: up to 253 letters, digits, `-`, `_` and
+    /// `.`, of which the first is no dot.
+    #[must_use]
+    pub fn is_name(name: &str) -> bool {
+        let fits = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
+        (1..=253).contains(&name.len()) && name.chars().all(fits) && !name.starts_with('.')
+    }
+}
+
 /// Where a backup ends in a shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -54,8 +54,7 @@ pub(crate) fn order_of(order: RestoreOrder) -> Result<broker::RestoreOrder, Admi
 
 /// A name of a backup is part of the name of an object.
 pub(crate) fn checked(name: String) -> Result<String, AdminError> {
-    let fits = |it: char| it.is_ascii_alphanumeric() || matches!(it, '-' | '.' | '_');
-    if (1..=253).contains(&name.len()) && name.chars().all(fits) && !name.starts_with('.') {
+    if ferrymq_archive::Backup::is_name(&name) {
         return Ok(name);
     }
     let sentence = "a backup's name has letters, digits, '-', '_' and '.', begins with none of the latter, and is no longer \
