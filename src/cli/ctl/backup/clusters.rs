@@ -45,7 +45,9 @@ pub(super) async fn all(archive: &Archive) -> Result<Vec<ArchivedCluster>, Backu
     for deeper in (0..=depth).rev() {
         for folder in std::mem::take(&mut folders) {
             let within = folders_in(archive, &folder).await?;
-            if within.iter().any(|it| it.strip_prefix(&*folder).is_some_and(|rest| rest == "/shards")) {
+            let shards = format!("{folder}/shards");
+            // Further up it may be the folder of a `MessageQueue` of that name.
+            if within.contains(&shards) && (deeper == 0 || has_a_shard(archive, &shards).await?) {
                 let archive = archive.of(&folder);
                 let record = match archive.cluster_record().await {
                     Ok(record) => Ok(record),
@@ -128,6 +130,12 @@ async fn folders_in(archive: &Archive, folder: &str) -> Result<Vec<String>, Dest
     }
 }
 
+/// Whether a folder in this one has a number for its name, as that of a shard has, and no uid.
+async fn has_a_shard(archive: &Archive, folder: &str) -> Result<bool, DestinationError> {
+    let within = folders_in(archive, folder).await?;
+    Ok(within.iter().any(|it| it.rsplit_once('/').is_some_and(|(_, last)| last.parse::<u32>().is_ok())))
+}
+
 /// It has only the characters that the name of a namespace can have.
 fn may_be_namespace(folder: &str) -> bool {
     folder.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
@@ -171,6 +179,16 @@ mod tests {
         }
         let (found, note) = one(&archive.of("shop/orders/a")).await.unwrap();
         assert_eq!((found.archive.cluster(), note), ("shop/orders/a", None));
+    }
+
+    #[tokio::test]
+    async fn a_cluster_named_shards_hides_none_of_its_namespace() {
+        let directory = tempfile::tempdir().unwrap();
+        // The first is of brokers that were configured by hand.
+        let archive = archived(directory.path(), &[("alone", 1), ("shop/orders/a", 1), ("shop/shards/b", 1)]).await;
+        let found = all(&archive).await.unwrap();
+        let folders: Vec<&str> = found.iter().map(|it| it.archive.cluster()).collect();
+        assert_eq!(folders, ["alone", "shop/orders/a", "shop/shards/b"]);
     }
 
     #[tokio::test]
