@@ -209,6 +209,7 @@ impl Inner {
             }
             let command = Command::RestoredPart { digest: digest.clone(), at: at as u64, bytes: part.to_vec() };
             self.change_to_form(command).await?;
+            self.keep_source();
             at += part.len();
         }
         self.change_to_form(Command::FormOfParts { digest, length: length as u64, formation }).await

@@ -234,7 +234,7 @@ impl Inner {
 
     /// Lets go of the room for what was held once, until the node stops. Not as it is settled: the tables of a busy consumer
     /// would shrink and grow with every batch.
-    async fn keep_tables_small(self: Arc<Self>) {
+    pub(super) async fn keep_tables_small(self: Arc<Self>) {
         let mut turns = interval(SHRINK);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.is_stopping() {
@@ -243,6 +243,7 @@ impl Inner {
                 replica.group.machine().shrink();
             }
             self.consumers().shrink();
+            self.forget_source_if_formed();
         }
     }
 
