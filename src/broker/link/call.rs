@@ -405,9 +405,12 @@ pub(crate) fn encode(value: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    // A node that does not know of what was added at the end leaves it out: that is 0, or none.
+    // A node that does not know of what was added at the end leaves it out: that is 0, or none. But it says what
+    // kind of message it is: no bytes at all would be read as the first kind, which of answers is `Done`.
     let ends_early = |error| match error {
-        postcard::Error::DeserializeUnexpectedEnd => postcard::from_bytes(&[bytes, &[0; LEFT_OUT]].concat()),
+        postcard::Error::DeserializeUnexpectedEnd if !bytes.is_empty() => {
+            postcard::from_bytes(&[bytes, &[0; LEFT_OUT]].concat())
+        }
         error => Err(error),
     };
     let decoded = postcard::from_bytes(bytes).or_else(ends_early);
@@ -429,6 +432,12 @@ mod tests {
         assert!(claims.take_parts().is_empty());
         let held = parts.into_iter().next().unwrap();
         assert!(Tell::Notice(Notice::Holds { shard: 1, term: 1, held }).encode().len() < 1 << 20);
+    }
+
+    #[test]
+    fn an_empty_answer_is_not_taken_for_done() {
+        assert!(decode::<Reply>(&[]).is_err());
+        assert!(matches!(decode(&encode(&Reply::Done)), Ok(Reply::Done)));
     }
 
     #[test]
