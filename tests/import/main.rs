@@ -6,7 +6,7 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs`, `large.rs` | the tests |
+//! | `main.rs`, `large.rs`, `limits.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
@@ -16,6 +16,7 @@ mod dev;
 mod goods;
 mod import;
 mod large;
+mod limits;
 mod rabbit;
 mod wire;
 
@@ -271,71 +272,6 @@ async fn a_queue_that_is_too_deep_to_be_read_in_ferrymq_is_moved_after_a_stop_an
     assert_eq!(output.status.code(), Some(1));
     assert_eq!(row(&end, "sent"), ["5", "5", "0", "0", "5", "yes"], "{end}");
     goods::wait_for(&home.uri(), "paid", DEEP + 4).await;
-}
-
-/// A queue `paid` with one message of 100 kB, which is dropped when it is given back more than `limit` times.
-async fn frail(rabbit: &Rabbit, limit: i32) {
-    let (_connection, channel) = rabbit.channel().await;
-    let mut arguments = FieldTable::default();
-    arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
-    arguments.insert("x-delivery-limit".into(), AMQPValue::LongInt(limit));
-    let durable = QueueDeclareOptions { durable: true, ..Default::default() };
-    channel.queue_declare("paid".into(), durable, arguments).await.unwrap();
-    let body = vec![0_u8; 100_000];
-    let sent = channel.basic_publish("".into(), "paid".into(), Default::default(), &body, Default::default()).await;
-    assert!(sent.unwrap().await.unwrap().is_ack());
-}
-
-#[tokio::test]
-async fn reads_that_break_off_count_towards_the_delivery_limit() {
-    let (rabbit, home) = (Rabbit::with("broken"), Home::with(&small_shop()));
-    let _dev = home.start();
-    frail(&rabbit, 2).await;
-    let wire = Wire::breaking(&rabbit.uri(), 80_000);
-    let said = Import::new(&rabbit, &home).from(&wire.uri(&rabbit.uri())).fails(&[]);
-    assert!(said.contains("drops after 2"), "{said}");
-    assert_eq!(goods::count(&rabbit.uri(), "paid").await, 1);
-}
-
-#[tokio::test]
-async fn a_copy_that_refuses_brings_nothing_nearer_to_the_delivery_limit() {
-    let (rabbit, home) = (Rabbit::with("refused"), Home::with(&small_shop()));
-    let _dev = home.start();
-    frail(&rabbit, 2).await;
-    let import = Import::new(&rabbit, &home);
-    import.succeeds(&["--copy"]);
-    for _ in 0..3 {
-        let said = import.fails(&["--copy"]);
-        assert!(said.contains("drops after 2"), "{said}");
-    }
-    assert_eq!(goods::count(&rabbit.uri(), "paid").await, 1);
-}
-
-#[tokio::test]
-async fn a_copy_reads_nothing_of_a_queue_whose_delivery_limit_is_zero() {
-    let (rabbit, home) = (Rabbit::with("zero"), Home::with(&small_shop()));
-    let _dev = home.start();
-    frail(&rabbit, 0).await;
-    let said = Import::new(&rabbit, &home).fails(&["--copy"]);
-    assert!(said.contains("drops after 0"), "{said}");
-    assert_eq!(goods::count(&rabbit.uri(), "paid").await, 1);
-}
-
-#[tokio::test]
-async fn a_message_at_its_delivery_limit_is_copied_before_the_copy_refuses() {
-    let (rabbit, home) = (Rabbit::with("last"), Home::with(&small_shop()));
-    let _dev = home.start();
-    frail(&rabbit, 2).await;
-    for _ in 0..2 {
-        let (connection, channel) = rabbit.channel().await;
-        let held = channel.basic_get("paid".into(), Default::default()).await.unwrap();
-        assert!(held.is_some());
-        connection.close(200, "done".into()).await.unwrap();
-        goods::wait_for(&rabbit.uri(), "paid", 1).await;
-    }
-    let said = Import::new(&rabbit, &home).fails(&["--copy"]);
-    assert!(said.contains("drops after 2") && said.contains("may be in FerryMQ alone"), "{said}");
-    assert_eq!(goods::count(&home.uri(), "paid").await, 1);
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ pub struct ImportArguments {
     #[arg(long)]
     pub verify: bool,
 
-    /// Tries once more to move messages that were given back so often that RabbitMQ may drop them where it fails again.
+    /// Tries once to move messages that RabbitMQ may drop where that fails: they were given back often, or their limit is 0.
     #[arg(long, conflicts_with = "copy")]
     pub despite_delivery_limit: bool,
 

@@ -78,8 +78,10 @@ pub enum ImportError {
     /// The client library cannot parse a message, and ends the connection whenever that comes.
     #[error(
         "queue '{queue}' in RabbitMQ has a message that import cannot read, as where its routing key, correlation-id, \
-         message-id or the name of a header is not UTF-8; it stays there, with all that was not carried over yet. The same \
-         command with --window 1 gets as far as that message: take it out with another client then, and run the command again"
+         message-id or the name of a header is not UTF-8; it is given back with its window, and stays there with all that \
+         was not carried over yet; but what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or \
+         dead-letters now. The same command with --window 1 gets as far as that message: take it out with another client \
+         then, and run the command again"
     )]
     Unreadable {
         /// The queue.
@@ -88,9 +90,10 @@ pub enum ImportError {
     /// FerryMQ would refuse a message.
     #[error(
         "queue '{queue}' in RabbitMQ has a message of {bytes} bytes, with the routing key {routing_key:?}, that FerryMQ does \
-         not take: {reason}; it stays there, with all that was not carried over yet. The same command with --window 1 gets \
-         as far as that message: take it out with another client then, by its size and its key, as it need not be the \
-         first; and run the command again"
+         not take: {reason}; it is given back with its window, and stays there with all that was not carried over yet; but \
+         what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or dead-letters now. The same command \
+         with --window 1 gets as far as that message: take it out with another client then, by its size and its key, as it \
+         need not be the first; and run the command again"
     )]
     Unfit {
         /// The queue.
@@ -126,8 +129,8 @@ pub enum ImportError {
     /// So does each move that fails.
     #[error(
         "queue '{queue}' has messages that RabbitMQ handed out {deliveries} times and drops after {limit}, and each try that \
-         fails counts as one time; give the queue a higher delivery-limit by a policy, or mend what it failed of and try \
-         once more with --despite-delivery-limit"
+         fails counts as one time; give the queue a higher delivery-limit by a policy, or risk one try with \
+         --despite-delivery-limit, after mending what any earlier one failed of"
     )]
     TriedTooOften {
         /// The queue.

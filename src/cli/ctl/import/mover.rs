@@ -98,10 +98,10 @@ async fn attempt(
     // By what was written down, as to look is one time more; at half, as nothing is known of what never arrived. Who insists
     // has one try: there is a goal from the first one on.
     let insists = errand.despite_delivery_limit && goal.is_none();
-    // A copy gives back all that it reads, of which a limit of 0 leaves nothing.
-    let gives_back = errand.of.copy && left.max(reached.goal) > 0;
+    // A limit of 0 leaves nothing of what is given back: all that a copy reads, and the slice at which a move fails.
+    let reads = left > 0 || (errand.of.copy && reached.goal > 0);
     if let Some(limit) = queue.delivery_limit.filter(|_| !insists)
-        && (reached.deliveries >= limit.div_ceil(2).max(1) || (gives_back && limit == 0))
+        && (reached.deliveries >= limit.div_ceil(2).max(1) || (reads && limit == 0))
     {
         let (queue, deliveries) = (queue.name.clone(), reached.deliveries);
         return Err(match errand.of.copy {
