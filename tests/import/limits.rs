@@ -57,7 +57,7 @@ async fn a_copy_reads_nothing_of_a_queue_whose_delivery_limit_is_zero() {
     let _dev = home.start();
     frail(&rabbit, 0).await;
     let said = Import::new(&rabbit, &home).fails(&["--copy"]);
-    assert!(said.contains("drops after 0"), "{said}");
+    assert!(said.contains("drops after 0") && said.contains("no policy can raise"), "{said}");
     assert_eq!(goods::count(&rabbit.uri(), "paid").await, 1);
 }
 
@@ -86,6 +86,7 @@ async fn a_move_reads_nothing_of_a_queue_whose_delivery_limit_is_zero_unless_it_
     let import = Import::new(&rabbit, &home);
     let said = import.fails(&[]);
     assert!(said.contains("drops after 0") && said.contains("--despite-delivery-limit"), "{said}");
+    assert!(said.contains("no policy can raise"), "{said}");
     assert_eq!(goods::count(&rabbit.uri(), "paid").await, 1);
     import.succeeds(&["--despite-delivery-limit"]);
     // With nothing left to read there is nothing to refuse.

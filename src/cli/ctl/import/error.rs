@@ -116,7 +116,8 @@ pub enum ImportError {
     /// Reading without acknowledging brings a message nearer to where RabbitMQ drops it.
     #[error(
         "queue '{queue}' has messages that RabbitMQ handed out {deliveries} times and drops after {limit}, and a copy counts as \
-         one time; move them without --copy, or give the queue a higher delivery-limit by a policy"
+         one time; move them without --copy, or give the queue a higher delivery-limit by a policy, unless its limit is \
+         its argument x-delivery-limit, which no policy can raise"
     )]
     WornOut {
         /// The queue.
@@ -129,8 +130,9 @@ pub enum ImportError {
     /// So does each move that fails.
     #[error(
         "queue '{queue}' has messages that RabbitMQ handed out {deliveries} times and drops after {limit}, and each try that \
-         fails counts as one time; give the queue a higher delivery-limit by a policy, or risk one try with \
-         --despite-delivery-limit, after mending what any earlier one failed of"
+         fails counts as one time; give the queue a higher delivery-limit by a policy, unless its limit is its argument \
+         x-delivery-limit, which no policy can raise; or risk one try with --despite-delivery-limit, after mending what any \
+         earlier one failed of"
     )]
     TriedTooOften {
         /// The queue.
