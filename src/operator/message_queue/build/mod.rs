@@ -24,7 +24,6 @@ use k8s_openapi::{
         util::intstr::IntOrString,
     },
 };
-use kube::ResourceExt;
 
 use crate::{
     error::ReconcileError,
@@ -34,7 +33,7 @@ use crate::{
         dereference::Observed,
         plan::Plan,
         scale::led_to_while_stopped,
-        widening,
+        trial, widening,
     },
     names,
     objects::{Kind, Object},
@@ -103,9 +102,7 @@ pub(crate) fn objects(
     ]);
     // What a StatefulSet says is tried counts as of the recipe in the ConfigMap. So another recipe is recorded only when it says
     // that no more: else, where the writing breaks off between the two, what was given up is waited for, and for ever.
-    let tries =
-        observed.stateful_set.as_ref().is_some_and(|set| set.annotations().contains_key(names::TRIED_ANNOTATION));
-    if tries && plan.kept.is_none() {
+    if trial::is_under_way(observed) && plan.kept.is_none() {
         objects.sort_by_key(|object| object.kind == Kind::ConfigMap);
     }
     Ok(objects)
