@@ -255,11 +255,16 @@ impl Inner {
 
     /// Nodes whose sessions are over: those that are given up, and those that have been silent since the last time.
     /// Only who leads the catalogue judges that, and only while a majority follows it: who is cut off from all others would
-    /// take each of them for lost, and delete their queues as soon as it reaches them again.
-    pub(super) async fn lost_nodes(&self, away_before: &mut BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    /// take each of them for lost, and delete their queues as soon as it reaches them again. One that is `reached` by another
+    /// node is not silent: it deletes the queues of its sessions itself.
+    pub(super) async fn lost_nodes(
+        &self,
+        away_before: &mut BTreeSet<NodeId>,
+        reached: &BTreeSet<NodeId>,
+    ) -> BTreeSet<NodeId> {
         let away: BTreeSet<NodeId> = if self.leads_a_majority().await {
             let peers = self.links.peers().into_iter().filter(|(_, peer)| peer.is_silent());
-            peers.map(|(node, _)| node).collect()
+            peers.map(|(node, _)| node).filter(|node| !reached.contains(node)).collect()
         } else {
             BTreeSet::new()
         };
@@ -349,7 +354,7 @@ mod tests {
         let (node, listening) = with_one_lane().await;
         // At the second look the lane has been open all the time.
         for _ in 0..2 {
-            assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3])).await, BTreeSet::from([3]));
+            assert_eq!(node.lost_nodes(&mut BTreeSet::from([2, 3]), &BTreeSet::new()).await, BTreeSet::from([3]));
         }
         node.links.close();
         listening.abort();
@@ -361,9 +366,20 @@ mod tests {
         listening.abort();
         until(|| node.links.peer(2).unwrap().is_silent()).await;
         let mut away = BTreeSet::from([2, 3]);
-        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([3]));
-        assert_eq!(node.lost_nodes(&mut away).await, BTreeSet::from([2, 3]));
+        assert_eq!(node.lost_nodes(&mut away, &BTreeSet::new()).await, BTreeSet::from([3]));
+        assert_eq!(node.lost_nodes(&mut away, &BTreeSet::new()).await, BTreeSet::from([2, 3]));
         node.links.close();
+    }
+
+    #[tokio::test]
+    async fn a_node_keeps_its_sessions_until_no_other_has_reached_it_at_two_looks() {
+        let (node, listening) = with_one_lane().await;
+        let (mut away, none, third) = (BTreeSet::from([3]), BTreeSet::new(), BTreeSet::from([3]));
+        for (reached, lost) in [(&third, &none), (&none, &none), (&none, &third)] {
+            assert_eq!(&node.lost_nodes(&mut away, reached).await, lost);
+        }
+        node.links.close();
+        listening.abort();
     }
 
     /// A node that has begun to delete a queue of node 2. Nobody leads its shard, so that is tried until patience ends.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_queue::QueueId;
+use ferrymq_replication::NodeId;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Inner;
@@ -50,8 +51,9 @@ impl Inner {
         }
     }
 
-    /// Makes the queues of the shards that this node leads those that the catalogue has.
-    pub(super) fn match_queues(&self, under_way: &mut UnderWay) {
+    /// Makes the queues of the shards that this node leads those that the catalogue has. Nodes that are `reached` only by others
+    /// may still have consumers.
+    pub(super) fn match_queues(&self, under_way: &mut UnderWay, reached: &BTreeSet<NodeId>) {
         under_way.forget_ended();
         for (shard, replica) in self.all_replicas() {
             if !replica.takes_upkeep() {
@@ -62,7 +64,7 @@ impl Inner {
             };
             let (there, gone, remembers): (BTreeSet<u64>, Vec<QueueId>, usize) = {
                 let mut state = replica.group.machine();
-                state.find_deserted();
+                state.find_deserted_or_wait_for(reached);
                 let machine = state.machine();
                 let missing = wanted.iter().filter_map(|id| QueueId::new(*id)).filter(|id| machine.is_gone(*id));
                 (machine.queues().map(|(id, _)| id.get()).collect(), missing.collect(), machine.remembers_gone())
@@ -108,10 +110,10 @@ mod tests {
         let (node, queue, term) = leader().await;
         let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
         replica.group.machine().pause(term);
-        node.match_queues(&mut UnderWay::default());
+        node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
         assert!(outbox.is_idle());
         replica.group.machine().resume(term);
-        node.match_queues(&mut UnderWay::default());
+        node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
         assert!(!outbox.is_idle(), "the queue is to be made");
     }
 
@@ -132,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn no_commands_to_make_a_queue_gather_for_a_shard_that_does_not_take_them() {
         let (node, queue, _) = leader().await;
-        assert_nothing_gathers(&node, queue.shard, Inner::match_queues);
+        assert_nothing_gathers(&node, queue.shard, |node, under_way| node.match_queues(under_way, &BTreeSet::new()));
     }
 
     #[tokio::test]

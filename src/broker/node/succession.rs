@@ -8,6 +8,7 @@ use std::{
 };
 
 use ferrymq_replication::{Group, GroupView, Machine, NodeId};
+use futures::future::join_all;
 
 use super::{
     Inner,
@@ -267,6 +268,22 @@ impl Inner {
         };
         told.insert(to, answer);
         can
+    }
+
+    /// The nodes that are out of reach from here, and that another one says it is linked with: they run, and so may their clients.
+    pub(super) async fn reached_by_others(&self) -> BTreeSet<NodeId> {
+        let missed = self.out_of_reach();
+        if missed.is_empty() {
+            return BTreeSet::new();
+        }
+        let mut questions = Vec::new();
+        for node in self.linked() {
+            if node != self.id() {
+                questions.push(self.ask_linked(node));
+            }
+        }
+        let answers = join_all(questions).await;
+        answers.into_iter().flatten().flat_map(|answer| answer.linked).filter(|node| missed.contains(node)).collect()
     }
 
     /// Asks over the lane that a hand-over takes too: that of calls may be the one that has failed.

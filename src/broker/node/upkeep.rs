@@ -197,10 +197,11 @@ impl Inner {
             self.keep_members();
             if seldom.elapsed() >= SOMETIMES {
                 self.let_go_of_lost_shards().await;
-                // From here on: who is lost is told by two looks, which must be so far apart however long the disk took.
+                let reached = self.reached_by_others().await;
+                // From here on: who is lost is told by two looks, which must be so far apart however long all that took.
                 seldom = Instant::now();
-                self.match_queues(&mut matching);
-                let lost = self.lost_nodes(&mut away).await;
+                self.match_queues(&mut matching, &reached);
+                let lost = self.lost_nodes(&mut away, &reached).await;
                 self.find_left(&lost);
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;

@@ -16,6 +16,9 @@ use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt, missed::Missed, unread
 
 /// Entries that are read ahead of a queue's consumers, at most.
 const READ_AHEAD_ENTRIES: usize = 16;
+/// Looks for deserted queues that are put off on end, at most. A hand-over takes two, but there may be no mirror to take the shard,
+/// and clients wait for as long as it is open whether a queue goes.
+const LOOKS_PUT_OFF: u32 = 6;
 
 /// What a leader knows.
 pub(super) struct Lead {
@@ -30,6 +33,8 @@ pub(super) struct Lead {
     pub(super) unheard: BTreeMap<NodeId, bool>,
     /// Consumers of nodes that are gone, and may only be cut off.
     pub(super) missed: Missed,
+    /// How many looks for deserted queues were put off for nodes that others reach, since none of them was missed.
+    looks_put_off: u32,
     /// Nobody is awaited any more: messages are handed out.
     pub(super) has_begun: bool,
     /// No majority has answered for a while, and another one may lead: nothing is handed out.
@@ -62,6 +67,7 @@ impl Lead {
             telling: BTreeMap::new(),
             unheard: BTreeMap::new(),
             missed: Missed::default(),
+            looks_put_off: 0,
             has_begun: false,
             is_paused: false,
             nodes: BTreeSet::new(),
@@ -116,6 +122,13 @@ impl Lead {
         for queue in std::mem::take(&mut self.left) {
             self.leave(shard, queue, machine, outlet);
         }
+    }
+
+    /// Whether a look for deserted queues is put off, as one of these nodes may have a consumer that this leader does not hear of.
+    pub(super) fn puts_off_look(&mut self, reached: &BTreeSet<NodeId>) -> bool {
+        let misses_one = reached.iter().any(|node| self.unheard.contains_key(node) || self.missed.has(*node));
+        self.looks_put_off = if misses_one { self.looks_put_off.saturating_add(1) } else { 0 };
+        misses_one && self.looks_put_off <= LOOKS_PUT_OFF
     }
 
     /// Nodes that are missed have all of their time again: it may have been this leader that was cut off when it looked last.

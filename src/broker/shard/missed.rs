@@ -36,6 +36,11 @@ impl Missed {
         self.0.values_mut().for_each(|was_missed| *was_missed = false);
     }
 
+    /// Whether a node is one of them.
+    pub(super) fn has(&self, node: NodeId) -> bool {
+        self.0.keys().any(|(_, of)| *of == node)
+    }
+
     /// Whether one of them may come back for a queue.
     pub(super) fn may_consume(&self, queue: QueueId) -> bool {
         let has = |of: Option<QueueId>| self.0.range((of, NodeId::MIN)..=(of, NodeId::MAX)).next().is_some();

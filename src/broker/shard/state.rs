@@ -178,9 +178,17 @@ impl ShardState {
         }
     }
 
+    /// As [`ShardState::find_deserted`], but that is put off for a while where this leader misses one of these nodes, which others
+    /// reach: the shard is handed over meanwhile, and the next leader hears of its consumers.
+    pub(crate) fn find_deserted_or_wait_for(&mut self, reached: &BTreeSet<NodeId>) {
+        if !self.lead.as_mut().is_some_and(|lead| lead.puts_off_look(reached)) {
+            self.find_deserted();
+        }
+    }
+
     /// Looks for queues that are to go with their last consumer, and have had none since the last time: a node that is out of
     /// reach, or has yet to tell a new leader of its consumers, has some time for that.
-    pub(crate) fn find_deserted(&mut self) {
+    fn find_deserted(&mut self) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DesertedStays.is_set() {
             return;

@@ -104,6 +104,50 @@ async fn who_is_cut_off_takes_no_queues_from_clients_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_takes_no_queues_from_clients_of_a_broker_that_only_a_third_one_reaches() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let mut cuts = Vec::new();
+        for ordinal in 0..3 {
+            let (cut, links) = watch::channel(None);
+            Box::pin(cluster.restart_with_links(cluster.settings(ordinal), None, links)).await;
+            cuts.push(cut);
+        }
+        cluster.all_healthy().await;
+        let leads = |ordinal: usize| {
+            let statistics = cluster.node(ordinal).statistics();
+            (statistics.leads_catalogue, statistics.shards.led > 0)
+        };
+        let mut leader = None;
+        until("one leads the catalogue, and shards", || {
+            leader = (0..3).find(|ordinal| leads(*ordinal) == (true, true));
+            leader.is_some()
+        })
+        .await;
+        let leader = leader.unwrap();
+        let other = (leader + 1) % 3;
+        let mut owner = cluster.client(other).await;
+        // One of either kind in each shard.
+        let names: Vec<String> = (0..24).map(|number| format!("q{number}")).collect();
+        for (number, name) in names.iter().enumerate() {
+            let declaration = QueueDeclaration { exclusive: number < 12, auto_delete: number >= 12, ..queue(name) };
+            owner.session.declare_queue(declaration).await.unwrap();
+            owner.consume(name, 1).await;
+        }
+
+        cuts[leader].send_replace(Some(cluster.ports[other]));
+        cuts[other].send_replace(Some(cluster.ports[leader]));
+        until("it has handed over", || leads(leader) == (false, false)).await;
+        for name in &names {
+            owner.publish(name, name).await;
+        }
+        owner.all_confirmed().await;
+        assert_eq!(BTreeSet::from_iter(bodies(&owner.receive(names.len()).await)), BTreeSet::from_iter(names));
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_is_deleted_also_at_a_broker_that_knows_only_an_earlier_one_of_its_name() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;

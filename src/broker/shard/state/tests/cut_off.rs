@@ -53,6 +53,19 @@ fn a_queue_waits_for_a_consumer_that_is_cut_off_until_the_second_look() {
 }
 
 #[test]
+fn a_queue_waits_longer_for_a_consumer_at_a_node_that_others_reach_and_not_for_ever() {
+    for (reached, looks) in [(3, 8), (4, 2)] {
+        in_both_cases(|mut state, told| {
+            for _ in 0..looks {
+                assert!(told.deserted.lock().unwrap().is_empty());
+                state.find_deserted_or_wait_for(&BTreeSet::from([reached]));
+            }
+            assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+        });
+    }
+}
+
+#[test]
 fn a_look_from_before_the_leader_paused_does_not_count_against_a_consumer() {
     in_both_cases(|mut state, told| {
         state.find_deserted();
