@@ -288,7 +288,7 @@ impl Session {
             Err(refusal) => Err(refusal),
         };
         if let Err(refusal) = attached {
-            self.node.detach(consumer);
+            self.node.end_consumer(self.number, consumer);
             return Err(refusal);
         }
         Ok(ConsumerId(consumer))
@@ -451,6 +451,7 @@ impl SessionPort for Session {
         }
         self.see_own(&place).await?;
         let (name, virtual_host) = (name.to_string(), self.host.to_string());
+        self.node.disown(self.number, place.id);
         match self.node.delete_queue(&place, Only { if_unused, if_empty }).await? {
             Deletion::Done { messages } => Ok(messages),
             Deletion::InUse => Err(Refusal::InUse { kind: Kind::Queue, name, virtual_host }),
@@ -527,7 +528,7 @@ impl SessionPort for Session {
     }
 
     fn cancel(&self, consumer: ConsumerId) -> impl Future<Output = ()> + Send {
-        let queue = if self.logs.remove(consumer) { None } else { self.node.detach(consumer.0) };
+        let queue = if self.logs.remove(consumer) { None } else { self.node.end_consumer(self.number, consumer.0) };
         let until = Instant::now() + PATIENCE;
         async move {
             if let Some(queue) = queue.filter(|_| Instant::now() < until) {

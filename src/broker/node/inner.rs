@@ -287,7 +287,8 @@ impl Inner {
             // The receiver is its own.
             let _ = events.send(Event::Blocked(reason.clone()));
         }
-        sessions.insert(number, OpenSession { user: access.user().clone(), number: access.number(), events });
+        let (user, owned) = (access.user().clone(), BTreeMap::new());
+        sessions.insert(number, OpenSession { user, number: access.number(), events, owned });
     }
 
     pub(crate) fn next_session(&self) -> u64 {

@@ -9,6 +9,7 @@
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
 //! | `deletion.rs` | the one way in which a queue is deleted |
+//! | `owned.rs` | the exclusive queues that sessions count on, and the end of a session that has lost one |
 //! | `renewal.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
 //! | `currency.rs` | how this node's copy of the catalogue catches up with the cluster's |
@@ -76,6 +77,7 @@ mod looked_into;
 mod lost;
 mod membership;
 mod offsets;
+mod owned;
 mod passwords;
 mod phase;
 mod placement;

@@ -203,6 +203,7 @@ impl Inner {
                 self.match_queues(&mut matching, &reached);
                 let lost = self.lost_nodes(&mut away, &reached).await;
                 self.find_left(&lost);
+                self.close_deprived_sessions();
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;
                 self.move_leaders(&mut succession).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferrymq_core::{Event, EventSender, Identity, Login, LoginRefused, Refusal};
 use tokio::sync::watch;
 
-use super::{Inner, UserRefusal};
+use super::{Inner, UserRefusal, owned::Owned};
 use crate::{
     access::{is_same, number_of},
     catalogue::{Answer, Catalogue, Command, UserRecord},
@@ -17,6 +17,7 @@ pub(crate) struct OpenSession {
     /// The user's number, where it was declared.
     pub(super) number: Option<u64>,
     pub(super) events: EventSender,
+    pub(super) owned: Owned,
 }
 
 impl Inner {

@@ -66,6 +66,10 @@ impl Session {
         drop(room);
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
         let place = QueuePlace { virtual_host, name: name.to_string(), shard, id };
+        // Also where it was there: a command whose answer was lost is sent again, and finds what it has made.
+        if queue.exclusive {
+            self.node.own(self.number, id, queue.auto_delete);
+        }
         if !made {
             return self.declared_again(queue, &place).await;
         }

@@ -148,6 +148,35 @@ async fn a_leader_takes_no_queues_from_clients_of_a_broker_that_only_a_third_one
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_is_closed_whose_exclusive_queue_went_while_its_broker_was_cut_off() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let cut = cluster.with_links().await;
+        cluster.all_healthy().await;
+        let away = (0..3).find(|ordinal| !cluster.node(*ordinal).statistics().leads_catalogue).unwrap();
+        let (mut owner, mut tidy) = (cluster.client(away).await, cluster.client(away).await);
+        let other = cluster.client((away + 1) % 3).await;
+        let alone = |name: &str| QueueDeclaration { exclusive: true, auto_delete: true, ..queue(name) };
+        for (client, name) in [(&owner, "lost"), (&tidy, "deleted"), (&tidy, "left")] {
+            client.session.declare_queue(alone(name)).await.unwrap();
+        }
+        tidy.session.delete_queue(&queue("deleted").name, false, false).await.unwrap();
+        let consumer = tidy.consume("left", 1).await;
+        tidy.session.cancel(consumer).await;
+
+        cut.send_replace(Some(cluster.ports[away]));
+        while !matches!(other.messages("lost").await, Err(Refusal::NotFound { .. })) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cut.send_replace(None);
+        until("its session is closed", || matches!(owner.events.try_recv(), Ok(Event::Closing(_)))).await;
+        let told = tidy.events.try_recv();
+        assert!(told.is_err(), "it has ended its queues itself: {told:?}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_is_deleted_also_at_a_broker_that_knows_only_an_earlier_one_of_its_name() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
