@@ -77,6 +77,17 @@ pub(crate) enum Deletion {
     NotEmpty { messages: u64 },
 }
 
+/// Whether a queue is in the way of another one of its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// There is none, or none any more.
+    Free,
+    /// There is one, and it stays.
+    Taken,
+    /// There is an exclusive one whose owner's node does not answer: it goes if that node is given up.
+    InDoubt,
+}
+
 impl Inner {
     /// Deletes a queue, if it may go.
     pub(crate) async fn delete_queue(&self, queue: &QueuePlace, only: Only) -> Result<Deletion, Refusal> {
@@ -159,39 +170,44 @@ impl Inner {
     }
 
     /// Clears the way for a queue of this name: deletes the one that is there where its owner has left, and lets the
-    /// catalogue forget one that is gone. Gives whether there was such a one.
-    pub(crate) async fn make_way(&self, virtual_host: &str, name: &str) -> Result<bool, Refusal> {
+    /// catalogue forget one that is gone.
+    pub(crate) async fn make_way(&self, virtual_host: &str, name: &str) -> Result<Way, Refusal> {
         let found = self.catalogue(|catalogue| {
             let record = catalogue.queue(virtual_host, name)?;
             Some((QueuePlace::of(virtual_host, name, record)?, record.exclusive))
         })?;
-        let Some((place, owner)) = found else { return Ok(true) };
+        let Some((place, owner)) = found else { return Ok(Way::Free) };
         let has_left = match owner {
             Some(owner) => self.has_left_session(owner).await,
-            None => false,
+            None => Some(false),
         };
-        if has_left {
-            return self.delete_queue(&place, Only::default()).await.map(|_| true);
-        }
+        let while_there = match has_left {
+            Some(true) => return self.delete_queue(&place, Only::default()).await.map(|_| Way::Free),
+            Some(false) => Way::Taken,
+            None => Way::InDoubt,
+        };
         // Counted by the leader, who knows.
         match self.count_queue(&place).await {
-            Err(Refusal::NotFound { .. }) => self.forget_queue(&place).await.map(|()| true),
-            counted => counted.map(|_| false),
+            Err(Refusal::NotFound { .. }) => self.forget_queue(&place).await.map(|()| Way::Free),
+            counted => counted.map(|_| while_there),
         }
     }
 
-    /// Whether a session is over. One on a node that does not answer is taken to go on, until its node is given up.
-    async fn has_left_session(&self, owner: Owner) -> bool {
+    /// Whether a session is over; `None` where its node does not answer, and is not given up.
+    async fn has_left_session(&self, owner: Owner) -> Option<bool> {
         let Owner { node, run, session } = owner;
         if node == self.id() {
-            return !self.has_session(run, session);
+            return Some(!self.has_session(run, session));
         }
         if matches!(self.catalogue(|catalogue| is_over(catalogue, owner)), Ok(true)) {
-            return true;
+            return Some(true);
         }
-        let Some(peer) = self.links.peer(node) else { return false };
-        let reply = peer.call(encode(&Call::HasSession { run, session }), ANSWERS_WITHIN).await;
-        matches!(reply.map(|reply| decode(&reply)), Ok(Ok(Reply::Session { open: false })))
+        let peer = self.links.peer(node)?;
+        let reply = peer.call(encode(&Call::HasSession { run, session }), ANSWERS_WITHIN).await.ok()?;
+        match decode(&reply) {
+            Ok(Reply::Session { open }) => Some(!open),
+            _ => None,
+        }
     }
 
     /// Whether a session of a run of this node is open.

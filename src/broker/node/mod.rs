@@ -105,7 +105,7 @@ mod willingness;
 
 pub use cluster_view::{ClusterView, NodeView, RestorationView, SafeToStop, ShardView};
 pub use declared_users::{User, UserDeclared, UserPermission, UserRefusal, UserView};
-pub(crate) use deletion::{Deletion, Only, QueuePlace};
+pub(crate) use deletion::{Deletion, Only, QueuePlace, Way};
 pub(crate) use inner::Inner;
 pub use level::LATEST_LEVEL;
 pub(crate) use level::OUTGROWN;

@@ -1,16 +1,21 @@
 //! Declaring queues.
 
+use std::time::Duration;
+
 use ferrymq_core::{Kind, QueueDeclaration, QueueName, QueueState, Refusal};
 use ferrymq_queue::QueueId;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::Session;
 use crate::{
     catalogue::{Answer, Command, Declared, Retention},
-    node::{PATIENCE, QueuePlace},
+    node::{PATIENCE, QueuePlace, Way},
     refusal::unavailable,
     rights::Permission,
 };
+
+/// While it is not known whether the owner of an exclusive queue has left, that is asked this often.
+const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 impl Session {
     /// Declares a queue, by whatever name; where it has none, it gets one.
@@ -31,11 +36,15 @@ impl Session {
             match self.declared_queue(&name, &queue).await {
                 // One that is in the way may be gone already, or its owner: then it is made anew.
                 Err(refusal @ (Refusal::NotFound { kind: Kind::Queue, .. } | Refusal::Locked { .. })) => {
-                    let is_free = self.node.make_way(self.host.as_str(), name.as_str()).await?;
+                    let way = self.node.make_way(self.host.as_str(), name.as_str()).await?;
                     // Where the one that was gone has been made anew by another client, it is that one which is declared.
-                    let stays_locked = !is_free && matches!(refusal, Refusal::Locked { .. });
+                    let stays_locked = way == Way::Taken && matches!(refusal, Refusal::Locked { .. });
                     if stays_locked || Instant::now() >= until {
                         return Err(refusal);
+                    }
+                    // It may be this client's own, from a broker that crashed: libraries that recover declare only once.
+                    if way == Way::InDoubt {
+                        sleep(ASK_AGAIN).await;
                     }
                 }
                 declared => return declared,

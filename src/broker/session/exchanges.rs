@@ -2,8 +2,8 @@
 //!
 //! A client that recovers declares its exchanges, then its queues, and binds them. An auto-delete exchange may be there only by
 //! the exclusive queue of its old connection, which is deleted some time in between and takes the exchange along. Whether a
-//! session at a broker that does not answer is over is not known for seconds, and no declaration waits for that: the session
-//! remembers what it declared, and its first binding makes the exchange anew where it has gone.
+//! session at a broker that does not answer is over is not known for seconds, and no declaration of an exchange waits for that:
+//! the session remembers what it declared, and its first binding makes the exchange anew where it has gone.
 
 use std::{
     collections::VecDeque,

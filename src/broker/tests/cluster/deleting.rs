@@ -153,14 +153,18 @@ async fn an_exclusive_queue_goes_with_its_session_before_the_next_one_asks_for_i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_exclusive_queue_goes_with_the_broker_that_it_was_on() {
+async fn an_exclusive_queue_goes_with_the_broker_that_it_was_on_and_who_declares_it_meanwhile_waits_for_that() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
-        let owner = cluster.client(0).await;
+        cluster.all_healthy().await;
+        let (owner, next) = (cluster.client(0).await, cluster.client(1).await);
         owner.session.declare_queue(alone("replies")).await.unwrap();
+        // Nobody waits for an owner whose broker says that it is there.
+        let refused = tokio::time::timeout(Duration::from_secs(10), next.session.declare_queue(alone("replies"))).await;
+        assert!(matches!(refused, Ok(Err(Refusal::Locked { .. }))), "{refused:?}");
         cluster.stop(0).await;
         drop(owner);
-        cluster.client(1).await.gets("replies").await;
+        next.session.declare_queue(alone("replies")).await.unwrap();
     })
     .await;
 }
