@@ -1,9 +1,9 @@
 //! Declaring exchanges, and binding to them.
 //!
 //! A client that recovers declares its exchanges, then its queues, and binds them. An auto-delete exchange may be there only by
-//! the exclusive queue of its old connection, which is deleted some time in between and takes the exchange along. Whether a
-//! session at a broker that does not answer is over is not known for seconds, and no declaration of an exchange waits for that:
-//! the session remembers what it declared, and its first binding makes the exchange anew where it has gone.
+//! the exclusive or auto-delete queue of its old connection, which is deleted some time in between and takes the exchange along.
+//! Whether a session or a consumer at a broker that does not answer is gone is not known for seconds, and no declaration of an
+//! exchange waits for that: the session remembers what it declared, and its first binding makes the exchange anew where it has gone.
 
 use std::{
     collections::VecDeque,
@@ -23,7 +23,7 @@ const REMEMBERED: usize = 64;
 /// So many bindings of an exchange stand for all: the catalogue is locked while they are looked at.
 const LOOKED_AT: usize = 32;
 
-/// Exchanges that a session has declared and not bound to yet, and that may go with the queues of other sessions.
+/// Exchanges that a session has declared and not bound to yet, and that may go with queues that nobody asks to delete.
 #[derive(Default)]
 pub(super) struct Promised(Mutex<VecDeque<(String, ExchangeRecord)>>);
 
@@ -102,14 +102,15 @@ impl Session {
     }
 }
 
-/// Whether an exchange is bound only to exclusive queues of other sessions than this one, or has gone already.
+/// Whether an exchange is bound only to auto-delete queues and to exclusive ones of other sessions, or has gone already.
 fn goes_with_others(catalogue: &Catalogue, host: &str, exchange: &str, own: Owner) -> bool {
     let Some(content) = catalogue.records.virtual_hosts.get(host) else { return false };
-    let is_of_another = |binding: &BindingRecord| {
-        content.queues.get(&binding.queue).and_then(|queue| queue.exclusive).is_some_and(|owner| owner != own)
+    let may_go = |binding: &BindingRecord| {
+        let queue = content.queues.get(&binding.queue);
+        queue.is_some_and(|queue| queue.auto_delete || queue.exclusive.is_some_and(|owner| owner != own))
     };
     if content.bindings_to(exchange).next().is_none() {
         return !content.exchanges.contains_key(exchange);
     }
-    content.bindings_to(exchange).take(LOOKED_AT).all(is_of_another)
+    content.bindings_to(exchange).take(LOOKED_AT).all(may_go)
 }

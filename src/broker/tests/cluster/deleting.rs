@@ -343,6 +343,25 @@ async fn a_client_that_recovers_binds_to_the_exchange_that_it_declared_though_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_binds_to_the_exchange_that_it_declared_though_an_auto_delete_queue_took_that_along() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let (before, after) = (cluster.client(0).await, cluster.client(0).await);
+        before.declare_events().await;
+        before.session.declare_queue(temporary("q")).await.unwrap();
+        before.session.bind(to_events("q")).await.unwrap();
+        let consumer = before.consume("q", 1).await;
+        after.declare_events().await;
+        before.session.cancel(consumer).await;
+        after.session.declare_queue(temporary("q")).await.unwrap();
+        let found = after.session.check_exchange(&to_events("q").source).await;
+        assert!(matches!(found, Err(Refusal::NotFound { .. })), "{found:?}");
+        after.session.bind(to_events("q")).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_that_is_declared_again_after_its_last_consumer_was_lost_stays_until_it_has_had_another() {
     in_time(async {
         let mut cluster = Cluster::of(1).await;
