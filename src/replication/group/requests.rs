@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use bytes::{Bytes, BytesMut};
 use ferrymq_journal::DiskFile;
 use ferrymq_wire::{Reader, Write as _};
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
 use super::Group;
 use crate::{
@@ -158,15 +158,35 @@ impl<M: Machine> Group<M> {
         let whole = self.incoming().add(&file, &part, last)?;
         let Some(snapshot) = whole else { return Ok(None) };
         let (raft, snapshot_file) = (self.raft.clone(), self.snapshot.clone());
+        let cut = self.cut_before_install(vote, &meta);
         // A task of its own: the state is installed also where the link ends meanwhile, and nobody waits here any more.
         let installing = task::spawn(async move {
-            let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
-            let answer = installed.map(|answer| answer.vote).map_err(|error| error.to_string());
+            let answer = async {
+                if let Some(cut) = cut {
+                    // Where the vote is refused, it is so for the state as well.
+                    raft.append_entries(cut).await.map_err(|error| error.to_string())?;
+                }
+                let installed = raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
+                installed.map(|answer| answer.vote).map_err(|error| error.to_string())
+            }
+            .await;
             // The name may be that of the next state by now, which loses nothing: its file is open, and goes once it is closed.
             let removed = blocking(move || snapshot_file.remove_incoming()).await;
             answer.and_then(|answer| removed.map(|()| answer).map_err(|error| error.to_string()))
         });
         installing.await.map_err(|error| error.to_string())?.map(Some)
+    }
+
+    /// The request by which openraft cuts the log from the last entry of a state on, where the log has another one there.
+    ///
+    /// By itself it would cut off all that it does not know to be committed, which after a start is all behind the replica's own
+    /// snapshot, and before the state is written: killed in between, the replica would vote without entries that were committed,
+    /// and know the members of long ago. What is doubtful of the rest goes once the state is on the disk: see `cut_doubtful`.
+    fn cut_before_install(&self, vote: Vote, meta: &SnapshotMeta) -> Option<AppendEntriesRequest<Types>> {
+        let state = meta.last_log_id?;
+        let logged = self.log.index().slot(state.index)?.term;
+        let cut = AppendEntriesRequest { vote, prev_log_id: Some(state), entries: Vec::new(), leader_commit: None };
+        (logged != state.leader_id.term).then_some(cut)
     }
 
     /// Forgets all that has come in of snapshots, of a replica that has nothing else.
