@@ -72,6 +72,11 @@ impl Replay {
         self.base.as_ref().map_or(0, |base| base.index.saturating_add(1))
     }
 
+    /// The parts of the log that were listed, by their first entries.
+    pub(super) fn firsts(&self) -> &[u64] {
+        &self.firsts
+    }
+
     /// With the parts that were archived since it was opened.
     pub(super) async fn with_later_parts(mut self) -> Result<Self, ArchiveError> {
         let log_from = self.base.as_ref().map_or(0, |base| base.log_from);

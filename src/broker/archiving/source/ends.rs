@@ -1,10 +1,12 @@
-//! Where the shards end of which all is wanted.
+//! Where the shards end of which all is wanted, or all before a time that has not come yet.
 
 use std::collections::BTreeMap;
 
 use ferrymq_archive::{Archive, ArchiveError};
+use ferrymq_replication::task;
 use futures::{StreamExt as _, future::try_join_all, stream};
 
+use super::shard::reaches;
 use crate::{
     archiving::{Replay, ReplayError},
     catalogue::{ShardSource, Upto},
@@ -14,9 +16,14 @@ use crate::{
 /// that ends later can have the acknowledgement of a message that was passed on to one that ends before it came.
 ///
 /// One whose end is not known stays as it is: whoever replays it names what is lost, and takes that where it is put back.
+/// So does one that is wanted up to a time that is past: what is archived late of that time still belongs to it.
 pub(super) async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -> Result<(), ArchiveError> {
-    let mut endless = sources.clone();
-    endless.retain(|_, source| matches!(source.upto, Upto::Latest));
+    let (mut endless, now) = (sources.clone(), task::time_of_day());
+    endless.retain(|_, source| match source.upto {
+        Upto::Index(_) => false,
+        Upto::Time(time) => time > now,
+        Upto::Latest => true,
+    });
     let opened =
         stream::iter(endless).map(|(shard, source)| async move { (shard, Replay::open(archive, &source).await) });
     let opened: Vec<_> = opened.buffer_unordered(4).collect().await;
@@ -29,13 +36,21 @@ pub(super) async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, Shar
             Err(_) => {}
         }
     }
+    let mut ended = Vec::new();
     for (shard, replay) in try_join_all(lists).await? {
-        if let Some(last) = replay.last().await?
-            && let Some(source) = sources.get_mut(&shard)
+        let Some(source) = sources.get(&shard) else { continue };
+        // The time has come meanwhile, or by the clocks of the other cluster. So it has for all shards: one whose archive is behind
+        // would else end before this one.
+        if let Upto::Time(time) = source.upto
+            && reaches(archive, source.group, replay.firsts(), u64::MAX, time).await?
         {
-            source.upto = Upto::Index(last);
+            return Ok(());
+        }
+        if let Some(last) = replay.last().await? {
+            ended.push((shard, ShardSource { upto: Upto::Index(last), ..source.clone() }));
         }
     }
+    sources.extend(ended);
     Ok(())
 }
 
@@ -77,6 +92,27 @@ mod tests {
         for (shard, next) in [(1, 2), (2, 10), (3, 12)] {
             archive.put_log(two_entries(shard, next)).await.unwrap();
             assert_eq!(taken_before(&archive, &restoration.left[&shard]).await, next, "shard {shard}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_time_that_has_not_come_yet_ends_where_the_archive_does_unless_some_shard_is_past_it() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        formed_at(10, &archive).await;
+        let tomorrow = task::time_of_day() + 24 * 3_600_000;
+        archive.put_log(two_entries(1, 0)).await.unwrap();
+        let to_come = find(&archive, &RestoreTarget::Time(tomorrow), false).await.unwrap().restoration;
+        assert!(to_come.missing.is_empty(), "{to_come:?}");
+        let past = find(&archive, &RestoreTarget::Time(30), false).await.unwrap().restoration;
+        // The clock here is behind.
+        archive.put_log(LogPart { group: 2, ..commands_at(&[20, tomorrow]) }).await.unwrap();
+        let past_there = find(&archive, &RestoreTarget::Time(tomorrow), false).await.unwrap().restoration;
+        archive.put_log(two_entries(1, 2)).await.unwrap();
+        assert_eq!(taken_before(&archive, &to_come.left[&1]).await, 2);
+        assert_eq!(taken_before(&archive, &past_there.left[&2]).await, 1);
+        for restoration in [past, past_there] {
+            assert_eq!(taken_before(&archive, &restoration.left[&1]).await, 4, "it was archived late");
         }
     }
 

@@ -147,7 +147,13 @@ async fn before_gap(archive: &Archive, group: u32, firsts: &[u64], gap: Gap, upt
 }
 
 /// Whether the parts that begin before an entry have a command of this time, or of a later one.
-async fn reaches(archive: &Archive, group: u32, firsts: &[u64], before: u64, time: u64) -> Result<bool, ArchiveError> {
+pub(super) async fn reaches(
+    archive: &Archive,
+    group: u32,
+    firsts: &[u64],
+    before: u64,
+    time: u64,
+) -> Result<bool, ArchiveError> {
     // Only commands have a time, and a part may have none, as after an election in an idle shard.
     for first in firsts.iter().rev().filter(|first| **first < before) {
         // No replay gets past one that is lost: one that needs it names it.
