@@ -43,7 +43,7 @@ impl Directory {
     }
 
     /// The objects in a folder and below it, in no order; with `after`, those whose names come after that. The list ends with an
-    /// error at whatever is neither a file nor a folder, or cannot be looked at.
+    /// error at whatever is neither a file nor a folder, or cannot be looked at; unless its name begins with a dot.
     pub(crate) fn list(self, folder: Name, after: Option<Name>) -> Objects {
         let begin = async move {
             let top = spawn_blocking(move || self.entries_of(folder)).await?.map_err(failed)?;
@@ -62,7 +62,9 @@ impl Directory {
             let Some((folder, entries)) = self.entries_of(folder)? else { return Ok(folders) };
             for entry in entries {
                 let entry = entry?;
-                if if_there(entry.file_type())?.is_some_and(|kind| kind.is_dir() || kind.is_symlink()) {
+                if !is_hidden(&entry)
+                    && if_there(entry.file_type())?.is_some_and(|kind| kind.is_dir() || kind.is_symlink())
+                {
                     folders.push(name_of(&folder, &entry)?);
                 }
             }
@@ -146,6 +148,9 @@ impl Walk {
                 self.open.pop();
                 continue;
             };
+            if is_hidden(&entry) {
+                continue;
+            }
             let location = name_of(folder, &entry)?;
             let Some(kind) = if_there(entry.file_type())? else { continue };
             check_kind(&entry.path(), kind)?;
@@ -169,6 +174,11 @@ impl Walk {
         self.open.extend(if_there(fs::read_dir(path))?.map(|entries| (folder, entries)));
         Ok(())
     }
+}
+
+/// No list of a destination has it, so it must fail none: it is not looked at, nor entered, and its name may be any.
+fn is_hidden(entry: &DirEntry) -> bool {
+    entry.file_name().as_encoded_bytes().starts_with(b".")
 }
 
 fn name_of(folder: &Name, entry: &DirEntry) -> io::Result<Name> {
@@ -288,6 +298,25 @@ mod tests {
         assert_eq!(sorted(destination.list_after("a", "a/0006").unwrap()).await, names[7..]);
         assert!(sorted(destination.list("none").unwrap()).await.is_empty());
         assert_eq!(destination.folders("").await.unwrap(), ["a"]);
+    }
+
+    #[tokio::test]
+    async fn a_name_that_begins_with_a_dot_fails_no_list_whatever_it_is() {
+        let (root, outside) = linked();
+        let folder = root.path().join("a");
+        fs::rename(folder.join("link"), folder.join(".link")).unwrap();
+        fs::create_dir_all(folder.join(".snapshot").join("deep/".repeat(MOST_DEPTH + 1))).unwrap();
+        // No object can have this name.
+        fs::create_dir(folder.join(".line\nbreak")).unwrap();
+        fs::write(folder.join("object"), "").unwrap();
+        let destination = destination_in(root.path());
+        assert_eq!(sorted(destination.list("a").unwrap()).await, ["a/object"]);
+        assert!(destination.folders("a").await.unwrap().is_empty());
+        // It is not followed either.
+        destination.list("a/.link").unwrap().try_collect::<Vec<_>>().await.unwrap_err();
+        destination.get("a/.link/data").await.unwrap_err();
+        destination.delete("a/.link/data").await.unwrap_err();
+        assert!(outside.path().join("data").exists());
     }
 
     #[test]
