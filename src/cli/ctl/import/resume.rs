@@ -29,7 +29,8 @@ impl Known {
             return 0;
         }
         // Others came or went, so that the number says nothing. Nor does a digest: another message may have the same.
-        digests.len().min(usize::try_from(now).unwrap_or(usize::MAX))
+        // All of them, however few there are now: RabbitMQ does not count what it has yet to take back from a lost connection.
+        digests.len()
     }
 
     /// How many are still to come.
@@ -99,8 +100,15 @@ mod tests {
         assert_eq!(after_confirming("abc", 7, 6, "Aefghij"), (3, "Aefghij".to_owned()));
         // Not acknowledged, and some expired.
         assert_eq!(after_confirming("abc", 5, 6, "BCdef"), (3, "BCdef".to_owned()));
-        assert_eq!(after_confirming("abc", 2, 6, "BC"), (2, "BC".to_owned()));
-        assert_eq!(after_confirming("abc", 0, 6, ""), (0, String::new()));
+    }
+
+    #[test]
+    fn a_window_that_may_still_come_back_is_counted_however_few_are_ready() {
+        // Not acknowledged, and a program took some of the others, or all.
+        assert_eq!(after_confirming("abc", 2, 6, "efABC"), (3, "efABC".to_owned()));
+        assert_eq!(after_confirming("abc", 0, 6, "ABC"), (3, "ABC".to_owned()));
+        // The last one of a queue that nobody else has changed.
+        assert_eq!(after_confirming("abc", 0, 3, ""), (0, String::new()));
     }
 
     #[test]
