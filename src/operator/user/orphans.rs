@@ -9,8 +9,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{Client as AdminClient, UserRemoval, UserView};
-use ferrymq_api::{Cluster, ConditionType, MessageQueue, Reason, User};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use ferrymq_api::{MessageQueue, User};
 use kube::ResourceExt;
 use tokio::time::{Instant, timeout};
 
@@ -72,17 +71,12 @@ pub(crate) async fn remove_orphans(
     let mut living = context.users.state();
     living.retain(|user| user.spec.cluster == cluster && user.namespace().as_deref() == Some(namespace.as_str()));
     let unreadable = context.users.unreadable(&namespace);
-    let removals = orphans(&known, &living, &unreadable, Cluster::check(resource).is_ok());
-    for removal in &removals {
+    for removal in &orphans(&known, &living, &unreadable) {
         client.remove_user(removal).await.map_err(|error| chain(&error))?;
         tracing::info!(%cluster, user = %removal.name, "removed, as its resource is gone, and told no broker");
     }
     context.user_links.forget(&namespace, &cluster);
-    // One that is left to a resource is looked at again soon: that may go, or get stuck, before it has taken the user over.
-    let without_owner = known.iter().filter_map(|view| lost_owner(view, |uid| is_there(uid, &living, &unreadable)));
-    if without_owner.count() == removals.len() {
-        context.orphans.looked(&resource.uid().unwrap_or_default(), process);
-    }
+    context.orphans.looked(&resource.uid().unwrap_or_default(), process);
     Ok(())
 }
 
@@ -99,41 +93,20 @@ fn is_there(uid: &str, living: &[Arc<User>], unreadable: &[String]) -> bool {
     unreadable.iter().any(|it| it == uid) || living.iter().any(|user| user.metadata.uid.as_deref() == Some(uid))
 }
 
-/// Those whose owner is gone. One whose name another resource wants is left to that, which removes it and declares it anew.
-fn orphans(
-    known: &[UserView],
-    living: &[Arc<User>],
-    unreadable: &[String],
-    is_cluster_valid: bool,
-) -> Vec<UserRemoval> {
-    // While the spec of the cluster cannot be no Secret for clients is written, and so no password is made.
-    let gets_password = |user: &User| is_cluster_valid || user.spec.password_secret.is_some();
-    let is_wanted = |name: &String| {
-        let wants = |user: &Arc<User>| user.spec.name.clone().unwrap_or_else(|| user.name_any()) == *name;
-        let mut staying = living.iter().filter(|user| user.metadata.deletion_timestamp.is_none());
-        staying.any(|user| wants(user) && gets_password(user) && !is_stuck(user))
-    };
+/// Those whose owner is gone, also where another resource wants the name: that one may wait for long, and would remove the user
+/// too before it declares it. A removal is in the name of the owner of before, and does nothing to what was declared since.
+fn orphans(known: &[UserView], living: &[Arc<User>], unreadable: &[String]) -> Vec<UserRemoval> {
     let orphan = |view: &UserView| {
         let owner_uid = lost_owner(view, |uid| is_there(uid, living, unreadable))?;
-        (!is_wanted(&view.name)).then(|| UserRemoval { name: view.name.clone(), owner_uid, delete: true })
+        Some(UserRemoval { name: view.name.clone(), owner_uid, delete: true })
     };
     known.iter().filter_map(orphan).collect()
-}
-
-/// Whether it takes nothing over until a person has helped: so long the password of the one before it would get in.
-fn is_stuck(user: &User) -> bool {
-    let stalled =
-        |condition: &&Condition| condition.type_ == ConditionType::Stalled.as_str() && condition.status == "True";
-    let mut stalls = user.status.iter().flat_map(|status| &status.conditions).filter(stalled);
-    // That one is of before: its cluster is there.
-    stalls.any(|condition| condition.reason != Reason::ClusterNotFound.as_str())
 }
 
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
     use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, Owner, UserDeclared, UserList};
-    use ferrymq_api::{UserStatus, condition};
 
     use super::*;
     use crate::{
@@ -156,51 +129,19 @@ mod tests {
             known("given-up", None),
             known("other-name", Some("uid-of-billing")),
             known("later-version", Some("unreadable")),
-            // Made again, with another uid: it takes its user over.
-            known("billing", Some("uid-before")),
         ];
-        let removed = orphans(&all, &[billing], &["unreadable".to_owned()], true);
+        let removed = orphans(&all, &[billing], &["unreadable".to_owned()]);
         let removed: Vec<_> =
             removed.into_iter().map(|removal| (removal.name, removal.owner_uid, removal.delete)).collect();
         assert_eq!(removed, [("gone".to_owned(), "uid-of-gone".to_owned(), true)]);
     }
 
     #[test]
-    fn a_user_that_was_taken_over_halfway_goes_when_nobody_wants_it() {
+    fn a_user_that_was_taken_over_halfway_goes() {
         let mut halfway = [known("billing", None)];
         halfway[0].declared.as_mut().unwrap().password_version = "between-owners/u/1".to_owned();
-        assert!(orphans(&halfway, &[Arc::new(user_resource("{cluster: orders}"))], &[], true).is_empty());
         let removal = UserRemoval { name: "billing".to_owned(), owner_uid: String::new(), delete: true };
-        assert_eq!(orphans(&halfway, &[], &[], true), [removal]);
-    }
-
-    #[test]
-    fn a_resource_that_cannot_take_its_user_over_does_not_keep_the_old_password_alive() {
-        for (reason, removed) in [
-            (Reason::PasswordMissing, 1),
-            (Reason::NameTaken, 1),
-            (Reason::VirtualHostNotFound, 1),
-            (Reason::UserConflict, 1),
-            (Reason::QuotaExceeded, 1),
-            (Reason::AdmissionDenied, 1),
-            (Reason::ClusterNotFound, 0),
-            (Reason::ClusterNotReady, 0),
-        ] {
-            let mut billing = user_resource("{cluster: orders}");
-            let stalls = reason != Reason::ClusterNotReady;
-            let stalled = condition(&[], ConditionType::Stalled, Some(stalls), reason, "why", Some(1));
-            billing.status = Some(UserStatus { conditions: vec![stalled], ..UserStatus::default() });
-            let found = orphans(&[known("billing", Some("uid-before"))], &[Arc::new(billing)], &[], true);
-            assert_eq!(found.len(), removed, "{}", reason.as_str());
-        }
-    }
-
-    #[test]
-    fn while_the_cluster_cannot_be_only_who_brings_a_password_takes_its_user_over() {
-        for (spec, removed) in [("{cluster: orders}", 1), ("{cluster: orders, passwordSecret: {name: billing}}", 0)] {
-            let found = orphans(&[known("billing", Some("uid-before"))], &[Arc::new(user_resource(spec))], &[], false);
-            assert_eq!(found.len(), removed, "{spec}");
-        }
+        assert_eq!(orphans(&halfway, &[], &[]), [removal]);
     }
 
     #[test]
@@ -210,14 +151,20 @@ mod tests {
             serde_json::from_value(serde_json::json!("2026-11-22T12:00:00Z")).unwrap();
         let living = [Arc::new(billing)];
         for (owner, removed) in [("uid-before", 1), ("uid-of-billing", 0)] {
-            assert_eq!(orphans(&[known("billing", Some(owner))], &living, &[], true).len(), removed, "{owner}");
+            assert_eq!(orphans(&[known("billing", Some(owner))], &living, &[]).len(), removed, "{owner}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn they_are_looked_for_again_soon_while_one_is_yet_to_be_taken_over() {
-        for (owner, is_due) in [("uid-before", true), ("uid-of-billing", false)] {
-            let broker: InMemory = Arc::new(move |_: InMemoryCall| -> InMemoryAnswer {
+    async fn the_earlier_password_does_not_wait_for_a_resource_that_was_made_again() {
+        for (owner, is_removed) in [("uid-before", true), ("uid-of-billing", false)] {
+            let told = Arc::new(Mutex::new(Vec::<UserRemoval>::new()));
+            let heard = Arc::clone(&told);
+            let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                if call.method == http::Method::DELETE {
+                    heard.lock().unwrap().push(serde_json::from_slice(&call.body).unwrap());
+                    return Box::pin(std::future::ready(Some((http::StatusCode::NO_CONTENT, Bytes::new()))));
+                }
                 let list = UserList { users: vec![known("billing", Some(owner))], more: false };
                 let body = Bytes::from(serde_json::to_vec(&list).unwrap());
                 Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
@@ -227,7 +174,9 @@ mod tests {
             assert!(context.orphans.is_due("uid-of-orders", "p"));
             remove_orphans(&resource("{storage: {size: 1Gi}}"), &client, "p", &context).await.unwrap();
             tokio::time::advance(AGAIN).await;
-            assert_eq!(context.orphans.is_due("uid-of-orders", "p"), is_due, "{owner}");
+            assert!(!context.orphans.is_due("uid-of-orders", "p"), "{owner}");
+            let removal = UserRemoval { name: "billing".to_owned(), owner_uid: owner.to_owned(), delete: true };
+            assert_eq!(*told.lock().unwrap(), Vec::from_iter(is_removed.then_some(removal)), "{owner}");
         }
     }
 
