@@ -470,3 +470,33 @@ async fn who_fails_slowly_to_renew_the_lease_stops_before_it_has_run_out() {
         () = weather => panic!("it still acts"),
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn who_waits_for_a_lease_that_is_deleted_does_not_begin_while_its_holder_may_act() {
+    let server = ApiServer::new(Weather::Fine);
+    let election = |holder: &str| {
+        let lease = LeaseSettings { namespace: "shop".to_owned(), name: "lease".to_owned(), holder: holder.to_owned() };
+        Election::new(server.client(), lease)
+    };
+    let (mut first, mut second) = (election("one"), election("two"));
+    first.win().await;
+    let deletion = async {
+        // Just after it was renewed.
+        sleep(Duration::from_secs(7)).await;
+        server.remove("leases/lease");
+        sleep(MINUTE).await;
+    };
+    tokio::select! {
+        _ = first.keep() => panic!("the holder does not make it again"),
+        () = second.win() => panic!("both act"),
+        () = deletion => {}
+    }
+
+    // The holder is heard of no more.
+    server.remove("leases/lease");
+    let since = tokio::time::Instant::now();
+    tokio::time::timeout(MINUTE, second.win()).await.unwrap();
+    assert!(since.elapsed() >= Duration::from_secs(30), "{:?}", since.elapsed());
+    server.remove("leases/lease");
+    assert!(tokio::time::timeout(MINUTE, second.keep()).await.is_err(), "it waits for itself");
+}

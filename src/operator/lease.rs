@@ -2,7 +2,8 @@
 //!
 //! A Lease is taken and renewed by `replace` with the resourceVersion that was read: of two that try at once one fails. How
 //! long another's is respected is counted by our own clock, from when we saw it change last: the holder's clock and ours
-//! need not agree. The holder stops acting well before others may begin to.
+//! need not agree. The holder stops acting well before others may begin to. That a Lease is deleted is a change like any other:
+//! its holder acts on, and makes it again.
 
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(crate) struct Election {
     api: Api<Lease>,
     settings: LeaseSettings,
     seen: Seen,
+    /// Whether the last attempt that got an answer found that another one has it.
+    is_anothers: bool,
     /// When the attempt began that took it.
     won: Instant,
 }
@@ -60,7 +63,13 @@ impl Seen {
 
 impl Election {
     pub(crate) fn new(client: Client, settings: LeaseSettings) -> Self {
-        Self { api: Api::namespaced(client, &settings.namespace), settings, seen: Seen::default(), won: Instant::now() }
+        Self {
+            api: Api::namespaced(client, &settings.namespace),
+            settings,
+            seen: Seen::default(),
+            is_anothers: false,
+            won: Instant::now(),
+        }
     }
 
     /// Returns once this operator holds the Lease.
@@ -119,9 +128,18 @@ impl Election {
 
     /// Takes or renews the Lease, where it is free, ours, or expired. Gives whether it is ours now.
     async fn attempt(&mut self) -> Result<bool, kube::Error> {
+        let is_ours = self.take().await?;
+        self.is_anothers = !is_ours;
+        Ok(is_ours)
+    }
+
+    async fn take(&mut self) -> Result<bool, kube::Error> {
         let parameters = PostParams::default();
         let now = MicroTime(Timestamp::now());
         let Some(mut lease) = self.api.get_opt(&self.settings.name).await? else {
+            if self.is_anothers && !self.seen.expired(None, Instant::now()) {
+                return Ok(false);
+            }
             let lease = Lease {
                 metadata: ObjectMeta { name: Some(self.settings.name.clone()), ..ObjectMeta::default() },
                 spec: Some(self.spec(None, now)),
