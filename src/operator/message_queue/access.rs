@@ -1,10 +1,16 @@
 //! Who may come to a listener, and how from elsewhere, while brokers have it with another port than the spec says, or without
-//! its TLS. What is closed is closed at once; what is opened for TLS waits until that is spoken. Pure.
+//! its TLS, or the spec has it no more. What is closed is closed at once; what is opened for TLS waits until that is spoken. Pure.
 
 use ferrymq_api::{Cluster, ExposeType, ListenerPort};
+use kube::ResourceExt;
 use serde_json::Value;
 
-use crate::plain;
+use crate::{
+    message_queue::{build::exposed_services, dereference::Observed, widening},
+    names::WRITTEN_ANNOTATION,
+    objects::{Kind, Object},
+    plain,
+};
 
 /// Whether a broker that starts with this file speaks TLS at its listener of that name, where it has one.
 pub(super) fn speaks_tls(file: &str, name: &str) -> Option<bool> {
@@ -18,6 +24,34 @@ pub(super) fn speaks_tls(file: &str, name: &str) -> Option<bool> {
 pub(super) fn narrowed(cluster: &Cluster, old: &ListenerPort) -> ListenerPort {
     let new = cluster.listeners.iter().find(|new| new.name == old.name);
     new.map_or_else(|| old.clone(), |new| meanwhile(old, new, new.tls && !old.tls))
+}
+
+/// Keeps a listener of which neither the spec nor the record says how it was last from being opened to more than it is. Where its
+/// Services were last written as something else, or are gone, none is planned: the one for all brokers stays as it is.
+pub(super) fn open_no_wider(cluster: &Cluster, listener: &mut ListenerPort, observed: &Observed) {
+    let peers = widening::policy_of(observed).and_then(|policy| widening::peers(policy, &listener.name));
+    if let Some(peers) = peers.filter(|peers| !is_within(&listener.from, peers)) {
+        listener.from = peers;
+    }
+    let mut alone = cluster.clone();
+    alone.listeners = vec![listener.clone()];
+    // Those of the other brokers are as that of the first.
+    let is_as_written = exposed_services(&alone, 1).into_iter().all(|(name, service)| {
+        Object::new(Kind::Service, name, &service).is_ok_and(|planned| was_written(&planned, observed))
+    });
+    if !is_as_written {
+        listener.exposure = None;
+    }
+}
+
+/// Whether an object is there, and was last written as this.
+fn was_written(planned: &Object, observed: &Observed) -> bool {
+    // Without the status, Services of a listener that the spec does not have are found among the surplus.
+    let surplus = observed.surplus.iter().filter_map(|surplus| surplus.going(planned.kind, &[]));
+    let wanted = observed.objects.get(&(planned.kind, planned.name.clone()));
+    let there = wanted.into_iter().chain(surplus).find(|there| there.name_any() == planned.name);
+    let mark = there.and_then(|there| there.annotations().get(WRITTEN_ANNOTATION));
+    mark.is_some_and(|mark| planned.value["metadata"]["annotations"][WRITTEN_ANNOTATION] == *mark)
 }
 
 /// The old listener until it is the new one. It gets no new Services; and where it lacks the TLS that is asked for, no new peers.

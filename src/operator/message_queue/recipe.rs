@@ -179,6 +179,7 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
     // What served before may be made again.
     let files: Vec<&String> = running.chain(before.served.as_ref().and_then(|it| carried(&it.template))).collect();
     let mut led = old_and_new(cluster, before, observed);
+    let is_recorded = can_be_recorded(&cluster.name, &cluster.uid, observed);
     for listener in &mut led {
         // Services and the NetworkPolicy go by the name of a port, whatever is spoken there.
         if listener.tls && files.iter().any(|file| access::speaks_tls(file, &listener.name) == Some(false)) {
@@ -187,6 +188,10 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
                 Some(held) => (listener.exposure, listener.from) = (held.exposure, held.from),
                 None => listener.exposure = None,
             }
+        }
+        // The spec may have let fewer in since the record was written.
+        if !is_recorded && cluster.listeners.iter().all(|asked| asked.name != listener.name) {
+            access::open_no_wider(cluster, listener, observed);
         }
     }
     led

@@ -63,7 +63,7 @@ fn awaited_by(listener: &ListenerPort, planned: &[Object], observed: &Observed) 
     services.map(ResourceExt::name_any).collect()
 }
 
-fn policy_of(observed: &Observed) -> Option<&DynamicObject> {
+pub(super) fn policy_of(observed: &Observed) -> Option<&DynamicObject> {
     observed.objects.iter().find(|((kind, _), _)| *kind == Kind::NetworkPolicy).map(|(_, policy)| policy)
 }
 
@@ -117,7 +117,7 @@ fn sources(spec: &Value) -> &[Value] {
 }
 
 /// Whom a policy lets come to a listener, which is everybody where the list is empty; none where it has no rule for it.
-fn peers(policy: &DynamicObject, listener: &str) -> Option<Vec<NetworkPolicyPeer>> {
+pub(super) fn peers(policy: &DynamicObject, listener: &str) -> Option<Vec<NetworkPolicyPeer>> {
     let rules = policy.data.pointer("/spec/ingress")?.as_array()?;
     let rule = rules.iter().find(|rule| rule.pointer("/ports/0/port").and_then(Value::as_str) == Some(listener))?;
     match rule.get("from") {

@@ -41,6 +41,7 @@ use crate::{
 
 pub(crate) use archives::archive;
 pub(crate) use default_user_secret::{AUTHORITIES_KEY, BINDING_TYPE, Binding, binding_entries};
+pub(crate) use exposed_services::exposed_services;
 pub(crate) use pod_disruption_budget::budget;
 pub(crate) use stateful_set::input;
 pub(crate) use verification_pod::verification_pod;
@@ -80,7 +81,7 @@ pub(crate) fn objects(
         0 => led_to_while_stopped(&observed.claims),
         brokers => brokers,
     };
-    for (name, service) in exposed_services::exposed_services(led_to, brokers) {
+    for (name, service) in exposed_services(led_to, brokers) {
         objects.push(Object::new(Kind::Service, name, &service)?);
     }
     if let Some(policy) = &cluster.network_policy {

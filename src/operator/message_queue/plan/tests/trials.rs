@@ -441,6 +441,39 @@ fn nothing_new_reaches_pods_while_it_cannot_be_recorded() {
 }
 
 #[test]
+fn a_listener_that_is_taken_out_is_not_opened_to_more_while_nothing_can_be_recorded() {
+    let with = |rest: &str| {
+        let other = format!("{{name: other, protocol: amqp, port: 5680, {rest}}}");
+        format!("{{storage: {{size: 1Gi}}, listeners: [{{name: amqp, protocol: amqp, port: 5672}}, {other}]}}")
+    };
+    let open = "expose: {type: LoadBalancer, eachBroker: true}";
+    let ranges = "expose: {type: LoadBalancer, eachBroker: true, loadBalancerSourceRanges: [10.0.0.0/8]}";
+    let closed = "from: [{podSelector: {}}]";
+    for (last, has_record, is_exposed) in [
+        (open, true, true),
+        (ranges, true, false),
+        ("expose: {type: LoadBalancer}", true, false),
+        (closed, true, false),
+        (closed, false, false),
+    ] {
+        let (mut observed, spec) = (written_by(&with(open), "ferrymq:1"), with(last));
+        disown(&mut observed);
+        if !has_record {
+            observed.objects.get_mut(&(Kind::ConfigMap, names::config_map("orders"))).unwrap().data["data"] = json!({});
+        }
+        let is_way_in = |kind: Kind| matches!(kind, Kind::Service | Kind::NetworkPolicy);
+        observed.objects.retain(|(kind, _), _| !is_way_in(*kind));
+        let since = written_by(&spec, "ferrymq:1").objects;
+        observed.objects.extend(since.into_iter().filter(|((kind, _), _)| is_way_in(*kind)));
+
+        let led = next_of(THREE, &observed, "ferrymq:1").listeners;
+        let other = led.iter().find(|listener| listener.name == "other").unwrap();
+        assert_eq!(other.from, cluster(&spec).listeners[1].from, "{last}");
+        assert_eq!(other.exposure.is_some(), is_exposed, "{last}");
+    }
+}
+
+#[test]
 fn no_broker_is_restarted_and_a_trial_stays_with_one_while_nothing_can_be_recorded() {
     let mut observed = just_asked_for(NEWER);
     disown(&mut observed);
