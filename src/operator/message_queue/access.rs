@@ -29,10 +29,7 @@ pub(super) fn narrowed(cluster: &Cluster, old: &ListenerPort) -> ListenerPort {
 /// Keeps a listener of which neither the spec nor the record says how it was last from being opened to more than it is. Where its
 /// Services were last written as something else, or are gone, none is planned: the one for all brokers stays as it is.
 pub(super) fn open_no_wider(cluster: &Cluster, listener: &mut ListenerPort, observed: &Observed) {
-    let peers = widening::policy_of(observed).and_then(|policy| widening::peers(policy, &listener.name));
-    if let Some(peers) = peers.filter(|peers| !is_within(&listener.from, peers)) {
-        listener.from = peers;
-    }
+    let_no_more_in(listener, observed);
     let mut alone = cluster.clone();
     alone.listeners = vec![listener.clone()];
     // Those of the other brokers are as that of the first.
@@ -41,6 +38,14 @@ pub(super) fn open_no_wider(cluster: &Cluster, listener: &mut ListenerPort, obse
     });
     if !is_as_written {
         listener.exposure = None;
+    }
+}
+
+/// Gives a listener the peers that it has in the NetworkPolicy, where its own may be more.
+pub(super) fn let_no_more_in(listener: &mut ListenerPort, observed: &Observed) {
+    let peers = widening::policy_of(observed).and_then(|policy| widening::peers(policy, &listener.name));
+    if let Some(peers) = peers.filter(|peers| !is_within(&listener.from, peers)) {
+        listener.from = peers;
     }
 }
 

@@ -182,7 +182,8 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
     let is_recorded = can_be_recorded(&cluster.name, &cluster.uid, observed);
     for listener in &mut led {
         // Services and the NetworkPolicy go by the name of a port, whatever is spoken there.
-        if listener.tls && files.iter().any(|file| access::speaks_tls(file, &listener.name) == Some(false)) {
+        let is_plain = files.iter().any(|file| access::speaks_tls(file, &listener.name) == Some(false));
+        if listener.tls && is_plain {
             let old = before.listeners.iter().find(|old| old.name == listener.name);
             match old.map(|old| access::meanwhile(old, listener, true)) {
                 Some(held) => (listener.exposure, listener.from) = (held.exposure, held.from),
@@ -190,8 +191,13 @@ pub(crate) fn listeners(cluster: &Cluster, before: Option<&Recipe>, observed: &O
             }
         }
         // The spec may have let fewer in since the record was written.
-        if !is_recorded && cluster.listeners.iter().all(|asked| asked.name != listener.name) {
-            access::open_no_wider(cluster, listener, observed);
+        if !is_recorded {
+            match cluster.listeners.iter().find(|asked| asked.name == listener.name) {
+                None => access::open_no_wider(cluster, listener, observed),
+                // Its Services are not held as they are: the same edit may close them to some.
+                Some(asked) if asked.tls && (is_plain || !listener.tls) => access::let_no_more_in(listener, observed),
+                Some(_) => {}
+            }
         }
     }
     led

@@ -474,6 +474,24 @@ fn a_listener_that_is_taken_out_is_not_opened_to_more_while_nothing_can_be_recor
 }
 
 #[test]
+fn a_listener_that_waits_for_tls_gets_no_new_peers_while_nothing_can_be_recorded() {
+    let with = |rest: &str| {
+        let other = "{name: other, protocol: amqp, port: 5680, tls: true}";
+        format!("{{storage: {{size: 1Gi}}, tls: {{}}, listeners: [{{name: amqp, protocol: amqp, {rest}}}, {other}]}}")
+    };
+    let some = "port: 5672, from: [{podSelector: {}}, {namespaceSelector: {}}]";
+    let fewer = "port: 5672, tls: true, from: [{podSelector: {}}]";
+    let mut observed = written_by(&with("port: 5672"), "ferrymq:1");
+    disown(&mut observed);
+    let since = written_by(&with(some), "ferrymq:1").objects;
+    observed.objects.extend(since.into_iter().filter(|((kind, _), _)| *kind == Kind::NetworkPolicy));
+    for (asked, let_in) in [("port: 5672, tls: true", some), (fewer, fewer), ("port: 5672", "port: 5672")] {
+        let led = next_of(&with(asked), &observed, "ferrymq:1").listeners;
+        assert_eq!(led[0].from, cluster(&with(let_in)).listeners[0].from, "{asked}");
+    }
+}
+
+#[test]
 fn no_broker_is_restarted_and_a_trial_stays_with_one_while_nothing_can_be_recorded() {
     let mut observed = just_asked_for(NEWER);
     disown(&mut observed);
