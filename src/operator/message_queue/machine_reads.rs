@@ -103,7 +103,7 @@ async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use kube::{Client, client::Body};
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::{
@@ -112,16 +112,39 @@ mod tests {
         watched::resources,
     };
 
-    #[tokio::test]
-    async fn a_zone_is_what_the_label_of_a_machine_says_that_brokers_are_spread_over() {
-        let server = |_: http::Request<Body>| {
-            let machine = json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "west", "rack": "7"}}});
-            let answer = http::Response::new(Body::from(machine.to_string().into_bytes()));
-            std::future::ready(Ok::<_, tower::BoxError>(answer))
+    /// Of an operator whose API server answers so for each address.
+    fn answered(answer: impl Fn(&str) -> Value + Send + 'static) -> Context {
+        let server = move |request: http::Request<Body>| {
+            let body = Body::from(answer(&request.uri().to_string()).to_string().into_bytes());
+            std::future::ready(Ok::<_, tower::BoxError>(http::Response::new(body)))
         };
         let stores =
             Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0
+    }
+
+    #[tokio::test]
+    async fn a_machine_is_not_lost_for_being_on_a_later_page() {
+        for (machines, lost) in [(json!([{"metadata": {"name": "worker"}}]), None), (json!([]), Some("worker"))] {
+            let context = answered(move |address| {
+                if address.contains("/persistentvolumes/") {
+                    let term =
+                        json!({"matchExpressions": [{"key": HOST_NAME, "operator": "In", "values": ["worker"]}]});
+                    json!({"metadata": {}, "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}})
+                } else if address.contains("limit=") {
+                    json!({"metadata": {"continue": "more"}, "items": []})
+                } else {
+                    json!({"metadata": {}, "items": machines})
+                }
+            });
+            assert_eq!(lost_hosts(&context, "data").await, lost.map(|host| vec![host.to_owned()]));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_zone_is_what_the_label_of_a_machine_says_that_brokers_are_spread_over() {
+        let context =
+            answered(|_| json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "west", "rack": "7"}}}));
         let pod = json!({"metadata": {}, "spec": {"nodeName": "worker", "containers": []}});
         let pods = BTreeMap::from([(0, serde_json::from_value::<Pod>(pod).unwrap())]);
         for (spec, zone) in
