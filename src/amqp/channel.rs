@@ -286,6 +286,12 @@ impl Channels {
         None
     }
 
+    /// Whether a `channel.close` waits at this number.
+    pub(crate) fn has_close_behind(&self, number: u16) -> bool {
+        let Some(slot) = self.slots.get(number) else { return false };
+        slot.behind.iter().any(|frame| frame.kind == FrameKind::Method && frame.payload.starts_with(&CLOSE))
+    }
+
     /// Whether a `basic.cancel` of this tag waits at this number. Nothing is decoded: thousands of frames may wait.
     pub(crate) fn has_cancel_behind(&self, number: u16, tag: &str) -> bool {
         // The tag stands between its length and `nowait`.

@@ -139,7 +139,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) method: (u16, u16),
     pub(crate) requests: Requests<'a, Then<'a, S, T>>,
     /// Why the connection ends, once nothing waits any more.
-    ended: Option<Stop>,
+    pub(crate) ended: Option<Stop>,
     /// When it ends in any case.
     ends_at: Option<Pin<Box<Sleep>>>,
     /// When it is looked next whether the client has gone, where it is not read from.

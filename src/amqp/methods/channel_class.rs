@@ -32,7 +32,10 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::new(Code::NotAllowed, sentence));
     }
     let _counted = Some(OpenChannel::new(&link.settings.counts));
-    link.channels.put(number, Place::Open(Box::new(Channel { _counted, _memory: memory, ..Channel::default() })));
+    // Where this has waited behind a request, a close that came meanwhile has not found the channel to mark.
+    let is_abandoned = link.ended.is_some() || link.channels.has_close_behind(number);
+    let channel = Channel { is_abandoned, _counted, _memory: memory, ..Channel::default() };
+    link.channels.put(number, Place::Open(Box::new(channel)));
     link.share_anew();
     link.send(number, ChannelOpenOk::default());
     Ok(())

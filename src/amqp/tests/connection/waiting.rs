@@ -8,7 +8,8 @@ use std::{
 use ferrymq_amqp::{
     Settings,
     codec::{
-        BasicAck, BasicCancel, BasicConsume, BasicGet, BasicQos, ChannelClose, ConnectionClose, FrameKind, Method,
+        BasicAck, BasicCancel, BasicConsume, BasicGet, BasicQos, ChannelClose, ChannelOpen, ConnectionClose, FrameKind,
+        Method,
     },
 };
 use ferrymq_core::{Confirmation, Memory, Work};
@@ -552,6 +553,41 @@ async fn a_get_that_needs_no_acknowledgement_takes_nothing_for_a_client_whose_cl
         broker.publishes_are_waiting(1).await;
         broker.release_publishes();
         let answer = client.method(1).await;
+        assert!(matches!(answer, Method::BasicGetEmpty(_)), "{answer:?}");
+        assert!(matches!(client.method(channel).await, Method::ConnectionCloseOk(_) | Method::ChannelCloseOk(_)));
+        assert_eq!(broker.depth("q"), Some((1, 0)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_channel_that_is_opened_again_behind_a_request_takes_nothing_where_its_own_close_waits() {
+    let closes: [(u16, Method); 2] = [(0, ConnectionClose::default().into()), (1, ChannelClose::default().into())];
+    // The close of its forerunner does not count, nor does that of another channel.
+    for (channel, close) in closes.into_iter().chain([(2, ChannelClose::default().into())]) {
+        let broker = FakeBroker::new();
+        let mut client = Client::with_channel(&broker).await;
+        client.open(2).await;
+        client.declare(1, "q").await;
+        client.publish(1, "q", b"kept").await;
+        client.sync(1).await;
+        broker.hold_publishes();
+        client.publish(1, "nobody", b"m").await;
+        client.send(1, ChannelClose::default()).await;
+        client.send(1, ChannelOpen::default()).await;
+        client.send(1, BasicGet { queue: "q".into(), no_ack: true, ..Default::default() }).await;
+        client.send(channel, close).await;
+        broker.publishes_are_waiting(1).await;
+        if channel == 2 {
+            assert!(matches!(client.method(2).await, Method::ChannelCloseOk(_)));
+        }
+        broker.release_publishes();
+        assert!(matches!(client.method(1).await, Method::ChannelCloseOk(_)));
+        assert!(matches!(client.method(1).await, Method::ChannelOpenOk(_)));
+        let answer = client.method(1).await;
+        if channel == 2 {
+            assert!(matches!(answer, Method::BasicGetOk(_)), "{answer:?}");
+            continue;
+        }
         assert!(matches!(answer, Method::BasicGetEmpty(_)), "{answer:?}");
         assert!(matches!(client.method(channel).await, Method::ConnectionCloseOk(_) | Method::ChannelCloseOk(_)));
         assert_eq!(broker.depth("q"), Some((1, 0)));
