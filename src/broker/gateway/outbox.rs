@@ -144,9 +144,17 @@ impl Outbox {
 
     /// Puts commands, whose effect is told to the waiter.
     pub(crate) fn push(&self, by: &impl Submit, waiter: Option<Waiter>, put: impl FnOnce(&mut CommandWriter)) {
+        self.push_with(by, |commands| {
+            put(commands);
+            waiter
+        });
+    }
+
+    /// The same, where the waiter keeps what the commands are written from.
+    pub(crate) fn push_with(&self, by: &impl Submit, put: impl FnOnce(&mut CommandWriter) -> Option<Waiter>) {
         let mut state = self.state();
         let before = state.gathered.len();
-        put(&mut state.gathered);
+        let waiter = put(&mut state.gathered);
         let commands = state.gathered.len() - before;
         let is_full = state.gathered.len() > REQUEST_BYTES || state.gathered.settled() > REQUEST_SETTLES;
         if before > 0 && is_full {

@@ -281,16 +281,17 @@ impl Inner {
     fn settle_together(&self, shard: u32, queue: QueueId, messages: &[u64], settlement: Settlement) {
         tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, ?settlement, "settles");
         let held = self.consumers().settling((shard, queue), messages, settlement);
-        let given_back = if settlement == Settlement::Requeue { held.clone() } else { Vec::new() };
-        let waiter = Waiter::Settled { queue, messages: held };
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
-            return complete(vec![waiter], Confirmation::Stored, self.consumers());
+            return complete(vec![Waiter::Settled { queue, messages: held }], Confirmation::Stored, self.consumers());
         }
-        self.put(shard, Some(waiter), |commands| match settlement {
-            Settlement::Accept => commands.accept(queue, messages),
-            Settlement::Requeue => commands.requeue(queue, self.id(), &given_back),
-            Settlement::Discard => commands.discard(queue, messages),
+        self.outbox(shard).push_with(self, |commands| {
+            match settlement {
+                Settlement::Accept => commands.accept(queue, messages),
+                Settlement::Requeue => commands.requeue(queue, self.id(), &held),
+                Settlement::Discard => commands.discard(queue, messages),
+            }
+            Some(Waiter::Settled { queue, messages: held })
         });
     }
 
