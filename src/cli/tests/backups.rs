@@ -386,3 +386,19 @@ async fn an_earlier_cluster_is_not_verified_in_the_place_of_one_whose_record_can
     let list = typed(&format!("backup list {options}")).await.unwrap();
     assert!(!list.text.contains("is newer"), "{}", list.text);
 }
+
+#[tokio::test]
+async fn who_restores_a_namespace_is_told_to_name_the_cluster_in_it() {
+    let archived = Archived::new();
+    let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+    let archive = Archive::new(destination, CLUSTER, None);
+    let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
+    archive.put_cluster(&record).await.unwrap();
+    archive.put_log(LogPart { group: 0, first: 0, term_before: 0, entries: Vec::new() }).await.unwrap();
+    let (place, directory) = (archived.path("archive"), archived.path("restored"));
+    let restore = format!("restore --archive {} --cluster shop --to-dir {}", place.display(), directory.display());
+    let error = timeout(PATIENCE, typed(&restore)).await.unwrap().unwrap_err();
+    let told = "--cluster shop is only a namespace; give the cluster's name too: --cluster shop/orders";
+    assert_eq!((error.to_string().as_str(), error.exit_code()), (told, 2));
+    assert!(!directory.exists());
+}

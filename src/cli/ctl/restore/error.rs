@@ -10,6 +10,14 @@ pub enum RestoreError {
     /// The archive cannot be looked at.
     #[error(transparent)]
     Archive(#[from] BackupError),
+    /// A namespace was typed where a cluster is to be named.
+    #[error("--cluster {given} is only a namespace; give the cluster's name too: --cluster {there}")]
+    Namespace {
+        /// What was typed.
+        given: String,
+        /// The cluster that the archive has in it.
+        there: String,
+    },
     /// There is something in the directory.
     #[error("{path} is not empty; give a directory that is not there, or empty one by --to-dir: nothing was changed")]
     NotEmpty {

@@ -86,7 +86,7 @@ async fn make(
 ) -> Result<RestorationView, RestoreError> {
     let (token_file, token) = place.token()?;
     // Where the uid was not typed, the broker looks into the newest that has what is wanted.
-    let source = ArchiveConfiguration { folder: folder(&source, cluster), ..source };
+    let source = ArchiveConfiguration { folder: folder(&source, cluster)?, ..source };
     let is_directory = matches!(source.destination, ferrymq_admin_api::ArchiveDestination::Directory { .. });
     let broker = format!("{name}-0");
     let lasting = Configuration {
@@ -150,9 +150,16 @@ async fn restore(
     Ok((formation, view))
 }
 
-/// The folder that the broker is to look into.
-fn folder(source: &ArchiveConfiguration, cluster: &ArchivedCluster) -> String {
-    if source.folder.is_empty() { cluster.name().to_owned() } else { source.folder.clone() }
+/// The folder that the broker is to look into: it finds a cluster there, or in a folder of that one, and no deeper.
+fn folder(source: &ArchiveConfiguration, cluster: &ArchivedCluster) -> Result<String, RestoreError> {
+    if source.folder.is_empty() {
+        return Ok(cluster.name().to_owned());
+    }
+    let below = cluster.archive.cluster().strip_prefix(source.folder.as_str());
+    if below.is_some_and(|below| below.matches('/').count() > 1) {
+        return Err(RestoreError::Namespace { given: source.folder.clone(), there: cluster.name().to_owned() });
+    }
+    Ok(source.folder.clone())
 }
 
 fn last_of(name: &str) -> &str {
