@@ -2,6 +2,8 @@
 
 mod gaps;
 
+use std::collections::BTreeSet;
+
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Serialize, de::DeserializeOwned};
@@ -233,6 +235,18 @@ impl Archive {
     /// [`ArchiveError`].
     pub async fn base_state(&self, base: &Base, number: u32) -> Result<Bytes, ArchiveError> {
         self.get(&self.name_of_base_part(base.group, &base.id, number)).await
+    }
+
+    /// Whether all parts of a base are there. None is read.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn has_parts(&self, base: &Base) -> Result<bool, ArchiveError> {
+        let folder = format!("{}/base/{}", self.folder_of(base.group), base.id);
+        let there: BTreeSet<String> = self.destination.list(&folder)?.try_collect().await?;
+        let parts = base.entry_parts.saturating_add(base.state_parts);
+        Ok((0..parts).all(|number| there.contains(&self.name_of_base_part(base.group, &base.id, number))))
     }
 
     /// Writes what a base is, when all of its parts are there.
