@@ -4,6 +4,11 @@ use std::{io, path::PathBuf};
 
 use super::side::Side;
 
+/// What becomes of a message that cannot be carried over, and what to do about it.
+const GIVEN_BACK: &str = "it is given back with its window, and stays there with all that was not carried over yet; but \
+    what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or dead-letters now. The same command \
+    with --window 1 gets as far as that message: take it out with another client then";
+
 /// Why an import ended before its end. What was done until then stays done, and the same command goes on from there.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
@@ -78,10 +83,8 @@ pub enum ImportError {
     /// The client library cannot parse a message, and ends the connection whenever that comes.
     #[error(
         "queue '{queue}' in RabbitMQ has a message that import cannot read, as where its routing key, correlation-id, \
-         message-id or the name of a header is not UTF-8; it is given back with its window, and stays there with all that \
-         was not carried over yet; but what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or \
-         dead-letters now. The same command with --window 1 gets as far as that message: take it out with another client \
-         then, and run the command again"
+         message-id or the name of a header is not UTF-8; {advice}, and run the command again",
+        advice = GIVEN_BACK
     )]
     Unreadable {
         /// The queue.
@@ -90,10 +93,8 @@ pub enum ImportError {
     /// FerryMQ would refuse a message.
     #[error(
         "queue '{queue}' in RabbitMQ has a message of {bytes} bytes, with the routing key {routing_key:?}, that FerryMQ does \
-         not take: {reason}; it is given back with its window, and stays there with all that was not carried over yet; but \
-         what of that window is at the delivery-limit of a quorum queue, RabbitMQ drops or dead-letters now. The same command \
-         with --window 1 gets as far as that message: take it out with another client then, by its size and its key, as it \
-         need not be the first; and run the command again"
+         not take: {reason}; {advice}, by its size and its key, as it need not be the first; and run the command again",
+        advice = GIVEN_BACK
     )]
     Unfit {
         /// The queue.
