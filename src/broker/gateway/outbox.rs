@@ -134,7 +134,8 @@ impl Outbox {
     /// The shard is none any more: nothing takes effect. Gives who is to be told.
     pub(crate) fn give_up(&self) -> Vec<Waiter> {
         let mut state = self.state();
-        let anew = State { run: state.run, ..State::default() };
+        // What was routed before may still be put. It gets no number twice: an answer to an earlier request would confirm it.
+        let anew = State { run: state.run, last: state.last, ..State::default() };
         let State { waiters, full, sent, .. } = std::mem::replace(&mut *state, anew);
         self.all.bytes.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
         self.room.notify_waiters();
@@ -450,6 +451,16 @@ mod tests {
         }
         assert!(outbox.is_idle());
         assert_eq!(shard.machine.borrow().queue(QueueId::MIN).unwrap().len(), 3);
+    }
+
+    #[test]
+    fn what_is_put_after_a_shard_was_given_up_is_not_taken_for_an_earlier_request() {
+        let (shard, outbox) = (Shard::default(), Outbox::new(1, 1, 1, Backlog::new(64 << 20)));
+        publish(&outbox, &shard, 1);
+        outbox.give_up();
+        publish(&outbox, &shard, 1);
+        assert!(outbox.took_effect(&shard, 1, 1).is_none(), "the answer to the first comes late");
+        assert_eq!(shard.machine.borrow().queue(QueueId::MIN).unwrap().len(), 2);
     }
 
     #[test]
