@@ -213,13 +213,16 @@ impl Inner {
         matches!(self.catalogue(|catalogue| catalogue.records.nodes.values().any(|node| node.replaced)), Ok(true))
     }
 
-    /// Forgets nodes that were replaced, and vote nowhere any more.
+    /// Forgets nodes that were replaced, and vote nowhere any more. One stays while a shard that was made with it is not noted to
+    /// have begun: its record tells who has its place, and without that the first voters that are left would begin it alone.
     async fn forget_replaced(&self) {
         let Some(open) = self.catalogue.get() else { return };
         let Ok(_one_at_a_time) = open.reconfiguring.try_lock() else { return };
         let Ok(view) = self.cluster_view().await else { return };
         let replaced = self.catalogue(|catalogue| {
-            let nodes = catalogue.records.nodes.iter().filter(|(_, node)| node.replaced);
+            let is_first_voter =
+                |id: &NodeId| catalogue.records.shards.values().any(|it| !it.begun && it.first_voters.contains(id));
+            let nodes = catalogue.records.nodes.iter().filter(|(id, node)| node.replaced && !is_first_voter(id));
             nodes.map(|(id, _)| *id).collect::<Vec<_>>()
         });
         for node in replaced.unwrap_or_default() {
@@ -342,6 +345,22 @@ mod tests {
         reconfigured.await;
         assert_eq!(group.view().voters, alone);
         assert!(!is_told(), "no removal waits for a learner");
+    }
+
+    #[tokio::test]
+    async fn a_replaced_node_is_forgotten_only_once_the_shards_that_were_made_with_it_are_noted_to_have_begun() {
+        let (node, queue, _) = leader().await;
+        let group = lead_catalogue(&node).await;
+        // This node has the place of the second, and leads the only shard.
+        let record = ShardRecord { first_voters: BTreeSet::from([2]), ..node.shard_record(queue.shard).unwrap() };
+        group.machine().catalogue.records.shards = BTreeMap::from([(queue.shard, record)]);
+        group.machine().catalogue.records.nodes.insert(2, NodeRecord { replaced: true, ..NodeRecord::at(0) });
+        node.forget_replaced().await;
+        assert!(node.has_replaced_nodes());
+
+        group.machine().catalogue.apply(Command::ShardBegun { shard: queue.shard });
+        node.forget_replaced().await;
+        assert!(!node.has_replaced_nodes());
     }
 
     #[test]
