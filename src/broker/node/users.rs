@@ -29,13 +29,22 @@ impl Inner {
         }
         // The password may have been changed since.
         self.know_users().await.map_err(unavailable)?;
-        let (record, number) = self
-            .catalogue(|catalogue| (catalogue.records.users.get(&user).cloned(), number_of(&catalogue.standing(&user))))
-            .map_err(unavailable)?;
+        let look_up = || {
+            self.catalogue(|catalogue| {
+                (catalogue.records.users.get(&user).cloned(), number_of(&catalogue.standing(&user)))
+            })
+        };
         let (address, password) = (login.address.to_canonical(), login.credentials.password);
-        let stored = record.as_ref().map(|record| record.password_hash.as_str()).filter(|hash| !hash.is_empty());
-        let is_right = self.passwords.is_right(&user, stored, &password, address).await;
-        let Some(record) = record.filter(|_| is_right) else { return Err(LoginRefused::Credentials { user }) };
+        let (record, number) = loop {
+            let (record, number) = look_up().map_err(unavailable)?;
+            let stored = record.as_ref().map(|record| record.password_hash.as_str()).filter(|hash| !hash.is_empty());
+            let is_right = self.passwords.is_right(&user, stored, &password, address).await;
+            // Its turn may have taken seconds. Another hash is checked and not refused: it may be of the same password.
+            if look_up().map_err(unavailable)?.0 == record {
+                break (record.filter(|_| is_right), number);
+            }
+        };
+        let Some(record) = record else { return Err(LoginRefused::Credentials { user }) };
         if record.loopback_only && !address.is_loopback() {
             return Err(LoginRefused::LoopbackOnly { user });
         }
@@ -86,6 +95,46 @@ impl Inner {
             if let Err(error) = told {
                 tracing::debug!(%error, "sessions of users that went were not told yet");
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{net::Ipv4Addr, time::Duration};
+
+    use ferrymq_core::Credentials;
+    use futures::FutureExt as _;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::node::fixture::{lead_catalogue, leader};
+
+    fn login(password: &str) -> Login {
+        let credentials = Credentials { user: "app".into(), password: password.into() };
+        Login { credentials, address: Ipv4Addr::LOCALHOST.into() }
+    }
+
+    #[tokio::test]
+    async fn a_login_that_has_waited_for_its_turn_needs_the_password_that_counts_by_then() {
+        let (node, ..) = leader().await;
+        let group = lead_catalogue(&node).await;
+        node.know_users().await.unwrap();
+        tokio::time::pause();
+        let put = |password_hash: String| {
+            let user = UserRecord { password_hash, loopback_only: false };
+            group.machine().catalogue.apply(Command::PutUser { name: "app".into(), user });
+        };
+        for (next, gets_in) in [("another", false), ("secret", true)] {
+            put(node.passwords.hash("secret".into()).await.unwrap());
+            let next = node.passwords.hash(next.into()).await.unwrap();
+            // It keeps the turn of the address.
+            assert!(node.check_password(login("guess")).now_or_never().is_none());
+            let mut waiting = Box::pin(node.check_password(login("secret")));
+            assert!(waiting.as_mut().now_or_never().is_none());
+            put(next);
+            let refused = timeout(Duration::from_secs(30), waiting).await.unwrap().err();
+            assert_eq!(refused, (!gets_in).then(|| LoginRefused::Credentials { user: "app".into() }));
         }
     }
 }
