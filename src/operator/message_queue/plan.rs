@@ -166,7 +166,7 @@ pub(crate) fn next(
         }
         restart => restart,
     };
-    let trial = formed.then(|| trial::next(before.as_ref(), kept.as_ref(), &restart, observed, now)).flatten();
+    let trial = formed.then(|| trial::next(cluster, before.as_ref(), kept.as_ref(), &restart, observed, now)).flatten();
     let restart = match (restart, trial.as_ref().and_then(Trial::why_held)) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
         (restart, _) => restart,

@@ -129,7 +129,9 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
     if let Some(ordinal) = outdated.first().filter(|_| crate::model::Flaw::RestartAtOnce.is_set()) {
         return Restart::Replace(*ordinal);
     }
-    let absent: Vec<String> = (0..cluster.replicas).filter(|ordinal| !observed.serves(*ordinal)).map(name).collect();
+    let brokers = (0..cluster.replicas).chain(observed.pods.range(cluster.replicas..).map(|(ordinal, _)| *ordinal));
+    let is_absent = |ordinal: &u32| !observed.serves(*ordinal) && !is_spare(cluster, observed, *ordinal);
+    let absent: Vec<String> = brokers.filter(is_absent).map(name).collect();
     if !absent.is_empty() {
         return Restart::Wait(format!("{} must serve again before the next broker is restarted", absent.join(", ")));
     }
@@ -145,6 +147,26 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
     }
     let Some(&ordinal) = in_order(outdated, observed).first() else { return Restart::None };
     if can_be_asked(ordinal, view) { Restart::Ask(ordinal) } else { Restart::Replace(ordinal) }
+}
+
+/// Whether others may be restarted though this broker does not serve. What it is made of is then tried by who is restarted: else
+/// that one would come back as it was, again and again. One whose volume is lost never starts, and waits for the others.
+pub(super) fn is_passed_over(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
+    !serves_clients(observed, ordinal)
+        && (is_spare(cluster, observed, ordinal) || observed.lost_volumes.contains_key(&ordinal))
+}
+
+/// Whether a broker is beyond those that are asked for, and votes in no shard, as one that is to help out and has no machine. Not
+/// one that has a machine to try something on: what becomes of it is waited for, so that a bad image costs no second broker.
+fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
+    let votes = |view: &ClusterStatus| {
+        let mut its_nodes = view.nodes.iter().filter(|node| node.ordinal == ordinal);
+        its_nodes.any(|node| view.shards.iter().any(|shard| shard.voters.contains(&node.id)))
+    };
+    let has_machine = |pod: &Pod| machines::unplaced_since(pod).is_none() && !machines::is_away(observed, ordinal);
+    let tries = current(observed).any(|(other, pod)| other == ordinal && has_machine(pod))
+        && !current(observed).any(|(other, _)| serves_clients(observed, other));
+    ordinal >= cluster.replicas && !tries && observed.view.as_ref().is_some_and(|view| !votes(view))
 }
 
 /// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
@@ -208,7 +230,10 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
     let name = |ordinal: u32| names::pod(&cluster.name, ordinal);
     let cannot_start = observed.pods.get(&ordinal).is_some_and(trouble::cannot_start);
     let none_serves = !observed.pods.keys().any(|other| serves_clients(observed, *other));
-    let mut renewed = current(observed).map(|(other, _)| other).filter(|other| *other != ordinal).peekable();
+    // Who has tried an earlier spec in the place of a spare one tries the next one in its place too.
+    let is_next = has_tried(observed, ordinal) && !trial::is_one_made_anew(observed);
+    let counts = |other: u32| !is_next || serves_clients(observed, other) || !is_spare(cluster, observed, other);
+    let mut renewed = current(observed).map(|(other, _)| other).filter(|it| *it != ordinal && counts(*it)).peekable();
     let is_tried = renewed.peek().is_some();
     let is_back = |other: u32| match observed.node(other).map(|node| node.phase) {
         // Alone it cannot serve: that it answers is all that can be asked of it.

@@ -3,6 +3,7 @@
 //!
 //! Where the API server refuses the first pod, there is none to wait for. Its broker comes back as it was, and tries again later.
 
+use ferrymq_api::Cluster;
 use k8s_openapi::{api::core::v1::PodTemplateSpec, jiff::Timestamp};
 use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
@@ -70,7 +71,7 @@ pub(crate) struct Trial {
     pub(crate) served: Served,
     /// The revision that one broker tries: pods are made of what there was before, for as long as it does.
     pub(crate) tried: Option<String>,
-    /// The last refusal, until there is a pod of it.
+    /// The last refusal, until there is a pod of it that restarts wait for.
     pub(crate) refused: Option<Refused>,
 }
 
@@ -88,6 +89,7 @@ impl Trial {
 /// What is tried, from what was decided last, what of that stays, and what is about to happen; nothing where brokers serve with
 /// it.
 pub(crate) fn next(
+    cluster: &Cluster,
     decided: Option<&Recipe>,
     kept: Option<&Recipe>,
     restart: &Restart,
@@ -101,16 +103,19 @@ pub(crate) fn next(
         return Some(Trial { served: decided.served.clone().unwrap_or_else(last), tried: None, refused: None });
     };
     let served = kept.served.clone()?;
-    let is_made = |revision: &str| observed.pods.values().any(|pod| revision_of(pod) == Some(revision));
+    let counts = |ordinal: u32| !restart::is_passed_over(cluster, observed, ordinal);
+    let is_made = |revision: &str| {
+        observed.pods.iter().any(|(ordinal, pod)| revision_of(pod) == Some(revision) && counts(*ordinal))
+    };
     let refused = kept.refused.clone().filter(|refused| !is_made(&refused.revision));
     let held = refused.as_ref().filter(|refused| refused.holds(observed, now)).map(|refused| refused.revision.clone());
     let Some((revision, is_tried)) = revision(kept, observed).filter(|_| held.is_none()) else {
         return Some(Trial { served, tried: held, refused });
     };
     let mut trying = observed.pods.iter().filter(|(_, pod)| revision_of(pod) == Some(revision));
-    // One whose volume is lost never starts, and waits for the others: who is replaced meanwhile is the one to try it.
+    // Where only those have it whom restarts do not wait for, who is replaced meanwhile is the one to try it.
     let is_passed_on = !is_tried && is_one_made_anew(observed);
-    let has_begun = trying.clone().any(|(ordinal, _)| !(is_passed_on && observed.lost_volumes.contains_key(ordinal)));
+    let has_begun = trying.clone().any(|(ordinal, _)| !is_passed_on || counts(*ordinal));
     if trying.any(|(ordinal, _)| serves_clients(observed, *ordinal)) {
         return None;
     }

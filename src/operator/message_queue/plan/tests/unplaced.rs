@@ -73,3 +73,80 @@ fn a_pod_that_waits_for_a_machine_with_an_earlier_try_is_the_one_to_try_the_next
     observed.pods.insert(4, unplaced("bad", LONG_AGO));
     assert_eq!(decided(&observed), Restart::Replace(4));
 }
+
+const NEWER: &str = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+
+/// A reconcile of `NEWER`: what it does to pods, and the image of those that are made after it.
+fn reconcile(observed: &mut Observed) -> (Restart, String) {
+    let plan = next_of(NEWER, observed, "ferrymq:1");
+    carry_out(NEWER, &plan, observed);
+    (plan.restart, recipe::image(template(observed)).unwrap().to_owned())
+}
+
+/// Three brokers serve as they were. A fourth one has `NEWER`, and no machine.
+fn one_more_unplaced() -> Observed {
+    let mut observed = written_by(THREE, "ferrymq:1");
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    reconcile(&mut observed);
+    observed.pods.insert(3, unplaced("new", LONG_AGO));
+    observed
+}
+
+#[test]
+fn who_is_restarted_gets_what_is_new_though_one_that_is_to_help_out_has_it_already() {
+    let mut observed = one_more_unplaced();
+    assert_eq!(reconcile(&mut observed), (Restart::Ask(2), "ferrymq:2".to_owned()));
+    observed.pods.get_mut(&2).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(LONG_AGO)).unwrap();
+    assert_eq!(reconcile(&mut observed).1, "ferrymq:2", "orders-2 comes back as it was, again and again");
+    observed.pods.remove(&2);
+    observed.brokers.remove(&2);
+    assert_eq!(reconcile(&mut observed).1, "ferrymq:2", "it has yet to be made");
+    observed.pods.insert(2, unplaced("new", LONG_AGO));
+    assert_eq!(reconcile(&mut observed).1, "ferrymq:1", "one tries it, and no more");
+}
+
+#[test]
+fn what_was_refused_is_not_tried_again_at_once_though_one_that_is_to_help_out_has_it() {
+    let mut observed = one_more_unplaced();
+    let pod = observed.pods.remove(&2).unwrap();
+    observed.pod_refusal = Some("exceeded quota".to_owned());
+    assert_eq!(reconcile(&mut observed).1, "ferrymq:1");
+    observed.pods.insert(2, pod);
+    observed.pod_refusal = None;
+    assert!(matches!(reconcile(&mut observed).0, Restart::Wait(why) if why.contains("exceeded quota")));
+}
+
+#[test]
+fn one_that_is_not_asked_for_and_still_votes_is_waited_for_and_is_the_one_to_try() {
+    let mut observed = one_more_unplaced();
+    let mut seen = view(vec![shard(1, &[2, 3, 4], &[2, 3, 4])]);
+    let fourth = ferrymq_admin_api::NodeView { id: 4, ordinal: 3, ..seen.nodes[0].clone() };
+    seen.nodes.push(fourth);
+    observed.view = Some(seen);
+    let mut stopping = observed.clone();
+    assert!(matches!(reconcile(&mut observed).0, Restart::Wait(why) if why.contains("orders-3")));
+    stopping.pods.get_mut(&2).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(LONG_AGO)).unwrap();
+    assert_eq!(reconcile(&mut stopping).1, "ferrymq:1", "two mirrors of a shard have what never ran");
+}
+
+#[test]
+fn one_that_is_to_help_out_and_has_a_machine_is_the_one_to_try() {
+    let mut observed = one_more_unplaced();
+    observed.pods.get_mut(&3).unwrap().status = None;
+    let (restart, image) = reconcile(&mut observed);
+    assert!(matches!(restart, Restart::Wait(why) if why.contains("orders-3")), "a bad image reaches a second broker");
+    assert_eq!(image, "ferrymq:1");
+
+    observed.pods.get_mut(&2).unwrap().labels_mut().insert("controller-revision-hash".to_owned(), "new".to_owned());
+    assert_eq!(reconcile(&mut observed), (Restart::Ask(1), "ferrymq:2".to_owned()), "it is seen to run");
+}
+
+#[test]
+fn who_has_tried_something_for_one_that_is_to_help_out_gets_what_mends_it() {
+    let mut observed = one_more_unplaced();
+    observed.brokers.remove(&2);
+    observed.pods.insert(2, unplaced("old", LONG_AGO));
+    assert!(matches!(reconcile(&mut observed).0, Restart::Wait(_)), "it may come back as it was");
+    observed.pods.insert(2, unplaced("bad", LONG_AGO));
+    assert_eq!(reconcile(&mut observed), (Restart::Replace(2), "ferrymq:2".to_owned()), "it is away for ever");
+}
