@@ -61,10 +61,25 @@ impl Recipe {
         let (kept, lost) = (Self::kept(&cluster.name, observed), observed.lost_recipe.clone());
         let live = Self::of_stateful_set(cluster, observed);
         if can_be_recorded(&cluster.name, &cluster.uid, observed) {
-            return kept.or(lost).or(live);
+            return kept.or(lost).map(|it| it.taken_back(cluster, live.as_ref(), observed).unwrap_or(it)).or(live);
         }
         let tries = trial::is_under_way(observed);
         lost.into_iter().chain(kept).find(|it| live.as_ref().is_none_or(|live| it.knows_of(live, tries))).or(live)
+    }
+
+    /// What there was before this, where the spec asks for this no more and the StatefulSet has never got it. It may have been
+    /// refused: kept until the next change may begin, it would be refused until then, and nothing be done that comes after that.
+    fn taken_back(&self, cluster: &Cluster, live: Option<&Self>, observed: &Observed) -> Option<Self> {
+        let (Served { mark, template }, live) = (self.served.as_ref()?, live?);
+        let is_unwritten = *mark == live.mark && image(template) == live.image() && !trial::is_under_way(observed);
+        (is_unwritten && self.mark != input(cluster)).then(|| Self {
+            mark: mark.clone(),
+            template: template.clone(),
+            configuration: carried(template).or(self.shared.as_ref()).cloned(),
+            served: None,
+            refused: None,
+            ..self.clone()
+        })
     }
 
     /// Whether the other one is this; or, while one broker `tries` something, what there was before this.

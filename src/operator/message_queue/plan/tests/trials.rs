@@ -121,6 +121,25 @@ fn what_is_set_right_while_one_broker_tries_something_is_tried_wherever_the_writ
 }
 
 #[test]
+fn what_the_stateful_set_was_refused_is_not_kept_until_the_next_change_may_begin() {
+    for upgrade in ["approval: Manual", "maintenanceWindows: [{cron: '0 3 * * *', duration: 2h}]"] {
+        for (image, waits) in [("", false), ("image: 'ferrymq:2', ", true)] {
+            let mut observed = serving();
+            let before = template(&mut observed).clone();
+            observed.objects = just_asked_for(UNSIGNED).objects;
+            let spec = format!("{{storage: {{size: 1Gi}}, {image}upgrade: {{{upgrade}}}}}");
+            for _ in 0..2 {
+                let plan = next_of(&spec, &observed, "ferrymq:1");
+                carry_out(&spec, &plan, &mut observed);
+                assert_eq!(template(&mut observed), &before, "{spec}");
+                assert_eq!(plan.restart, Restart::None, "{spec}");
+                assert_eq!(plan.update.map(|update| update.gate != Gate::Open), waits.then_some(true), "{spec}");
+            }
+        }
+    }
+}
+
+#[test]
 fn who_is_replaced_gets_what_is_new_though_one_whose_volume_is_lost_has_it_already() {
     const SINCE: &str = "2026-11-22T11:00:00Z";
     let mended = "{replicas: 5, storage: {size: 1Gi}, image: 'ferrymq:2'}";
