@@ -305,43 +305,17 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashMap;
-
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
     use ferrymq_queue::{CommandWriter, Request, encode_request};
     use ferrymq_replication::{Applied, Machine as _};
     use futures::FutureExt as _;
-    use tokio::{net::TcpListener, task::JoinHandle};
+    use tokio::task::JoinHandle;
 
     use super::*;
-    use crate::{
-        link::{Hello, Peer, Receive, listen},
-        node::fixture::{catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, until, until_put},
+    use crate::node::fixture::{
+        catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, open_lanes, until, until_put,
     };
-
-    /// Node 2, to which only the lane of heartbeats is open.
-    struct OneLane;
-
-    impl Receive for OneLane {
-        fn greet(&self, hello: &Hello) -> Result<Hello, String> {
-            if hello.lane == 1 { Ok(Hello { node: 2, ..Hello::default() }) } else { Err("broken".into()) }
-        }
-
-        async fn raft(&self, _: u32, _: Bytes) -> Result<Bytes, String> {
-            Ok(Bytes::new())
-        }
-
-        async fn call(&self, _: &Hello, _: Bytes) -> Result<Bytes, String> {
-            Ok(Bytes::new())
-        }
-
-        fn tell(&self, _: &Hello, _: Bytes) {}
-
-        fn reachable(&self, _: u64, _: bool) {}
-
-        fn connected(&self, _: u64, _: bool) {}
-    }
 
     /// A node that leads its catalogue and has a lane to node 2, and the task that answers there.
     async fn with_one_lane() -> (Arc<Inner>, JoinHandle<()>) {
@@ -352,17 +326,9 @@ mod tests {
         (node, listening)
     }
 
-    /// Gives a node a lane to node 2; gives the task that answers there.
+    /// Gives a node the lane of heartbeats to node 2; gives the task that answers there.
     async fn open_one_lane(node: &Arc<Inner>) -> JoinHandle<()> {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let listening = tokio::spawn(listen(listener, Arc::new(OneLane)));
-        // Node 3 is not there: another one answers at its place.
-        let wanted = HashMap::from([(2, address.clone()), (3, address)]);
-        let network = &node.settings.network;
-        node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), node));
-        until(|| !node.links.peer(2).unwrap().is_silent()).await;
-        listening
+        open_lanes(node, |hello| hello.lane == 1).await
     }
 
     #[tokio::test]

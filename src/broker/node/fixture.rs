@@ -1,19 +1,30 @@
 //! Nodes for tests, in which nothing happens by itself.
 
-use std::{collections::BTreeSet, future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    future::poll_fn,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Timing};
 use ferrymq_testkit::SimulatedDisk;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    net::TcpListener,
+    task::JoinHandle,
+    time::{Instant, timeout},
+};
 
 use super::{Inner, QueuePlace, Scrubbing, Settings, currency::Currency, inner::OpenCatalogue};
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, Owner},
     data,
     identity::Membership,
+    link::{Hello, Peer, Receive, listen},
 };
 
 /// How a node is set up that has its data on this disk.
@@ -111,6 +122,42 @@ pub(super) async fn lead_catalogue(node: &Inner) -> Arc<Group<CatalogueMachine>>
     let mut leadership = group.leadership();
     assert!(leadership.wait_for(|now| now.leading).await.is_ok());
     group
+}
+
+/// Node 2, to which those lanes open whose hello this takes.
+struct Lanes(fn(&Hello) -> bool);
+
+impl Receive for Lanes {
+    fn greet(&self, hello: &Hello) -> Result<Hello, String> {
+        if (self.0)(hello) { Ok(Hello { node: 2, ..Hello::default() }) } else { Err("broken".into()) }
+    }
+
+    async fn raft(&self, _: u32, _: Bytes) -> Result<Bytes, String> {
+        Ok(Bytes::new())
+    }
+
+    async fn call(&self, _: &Hello, _: Bytes) -> Result<Bytes, String> {
+        Ok(Bytes::new())
+    }
+
+    fn tell(&self, _: &Hello, _: Bytes) {}
+
+    fn reachable(&self, _: u64, _: bool) {}
+
+    fn connected(&self, _: u64, _: bool) {}
+}
+
+/// Gives a node such lanes to node 2; gives the task that answers there.
+pub(super) async fn open_lanes(node: &Arc<Inner>, opens: fn(&Hello) -> bool) -> JoinHandle<()> {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let listening = tokio::spawn(listen(listener, Arc::new(Lanes(opens))));
+    // Node 3 is not there: another one answers at its place.
+    let wanted = HashMap::from([(2, address.clone()), (3, address)]);
+    let network = &node.settings.network;
+    node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), node));
+    until(|| !node.links.peer(2).unwrap().is_silent()).await;
+    listening
 }
 
 /// Lets other tasks go on until something is so.

@@ -52,9 +52,11 @@ impl Inner {
     }
 
     /// Makes the queues of the shards that this node leads those that the catalogue has. Nodes that are `reached` only by others
-    /// may still have consumers.
+    /// may still have consumers, and so may those within reach: what they tell waits behind the messages on their links.
     pub(super) fn match_queues(&self, under_way: &mut UnderWay, reached: &BTreeSet<NodeId>) {
         under_way.forget_ended();
+        let mut running = reached.clone();
+        running.extend(self.links.peers().into_iter().map(|(node, _)| node).filter(|node| self.is_within_reach(*node)));
         for (shard, replica) in self.all_replicas() {
             if !replica.takes_upkeep() {
                 continue;
@@ -64,7 +66,7 @@ impl Inner {
             };
             let (there, gone, remembers): (BTreeSet<u64>, Vec<QueueId>, usize) = {
                 let mut state = replica.group.machine();
-                state.find_deserted_or_wait_for(reached);
+                state.find_deserted_or_wait_for(&running);
                 let machine = state.machine();
                 let missing = wanted.iter().filter_map(|id| QueueId::new(*id)).filter(|id| machine.is_gone(*id));
                 (machine.queues().map(|(id, _)| id.get()).collect(), missing.collect(), machine.remembers_gone())
@@ -103,7 +105,10 @@ mod tests {
     use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
 
     use super::*;
-    use crate::node::fixture::leader;
+    use crate::node::{
+        Only,
+        fixture::{leader, open_lanes, until},
+    };
 
     #[tokio::test]
     async fn upkeep_puts_nothing_into_a_shard_while_its_leader_has_paused() {
@@ -115,6 +120,25 @@ mod tests {
         replica.group.machine().resume(term);
         node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
         assert!(!outbox.is_idle(), "the queue is to be made");
+    }
+
+    #[tokio::test]
+    async fn a_node_within_reach_may_have_a_consumer_though_it_has_not_told_at_two_looks() {
+        let (node, queue, _) = leader().await;
+        let listening = open_lanes(&node, |_| true).await;
+        node.reach.connected(2, true);
+        until(|| node.is_within_reach(2)).await;
+        let replica = node.replica(queue.shard).unwrap();
+        for (unheard, is_waited_for) in [(3, false), (2, true)] {
+            replica.group.machine().not_heard(BTreeSet::from([unheard]));
+            for _ in 0..2 {
+                node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
+            }
+            let closing = replica.group.machine().close(queue.id, Only { if_unused: true, if_empty: false });
+            assert_eq!(closing.is_none(), is_waited_for, "node {unheard}");
+        }
+        node.links.close();
+        listening.abort();
     }
 
     /// Runs a step that finds the same to do in a shard each time.

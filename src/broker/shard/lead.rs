@@ -33,7 +33,7 @@ pub(super) struct Lead {
     pub(super) unheard: BTreeMap<NodeId, bool>,
     /// Consumers of nodes that are gone, and may only be cut off.
     pub(super) missed: Missed,
-    /// How many looks for deserted queues were put off for nodes that others reach, since none of them was missed.
+    /// How many looks for deserted queues were put off for nodes that are known to run, since none of them was missed.
     looks_put_off: u32,
     /// Nobody is awaited any more: messages are handed out.
     pub(super) has_begun: bool,
@@ -125,8 +125,8 @@ impl Lead {
     }
 
     /// Whether a look for deserted queues is put off, as one of these nodes may have a consumer that this leader does not hear of.
-    pub(super) fn puts_off_look(&mut self, reached: &BTreeSet<NodeId>) -> bool {
-        let misses_one = reached.iter().any(|node| self.unheard.contains_key(node) || self.missed.has(*node));
+    pub(super) fn puts_off_look(&mut self, running: &BTreeSet<NodeId>) -> bool {
+        let misses_one = running.iter().any(|node| self.unheard.contains_key(node) || self.missed.has(*node));
         self.looks_put_off = if misses_one { self.looks_put_off.saturating_add(1) } else { 0 };
         misses_one && self.looks_put_off <= LOOKS_PUT_OFF
     }

@@ -178,10 +178,10 @@ impl ShardState {
         }
     }
 
-    /// As [`ShardState::find_deserted`], but that is put off for a while where this leader misses one of these nodes, which others
-    /// reach: the shard is handed over meanwhile, and the next leader hears of its consumers.
-    pub(crate) fn find_deserted_or_wait_for(&mut self, reached: &BTreeSet<NodeId>) {
-        if !self.lead.as_mut().is_some_and(|lead| lead.puts_off_look(reached)) {
+    /// As [`ShardState::find_deserted`], but that is put off for a while where this leader misses one of these nodes, which are
+    /// known to run: it hears of their consumers once their links have carried that, or hands the shard to a mirror that does.
+    pub(crate) fn find_deserted_or_wait_for(&mut self, running: &BTreeSet<NodeId>) {
+        if !self.lead.as_mut().is_some_and(|lead| lead.puts_off_look(running)) {
             self.find_deserted();
         }
     }
