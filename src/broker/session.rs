@@ -297,13 +297,14 @@ impl Session {
     /// Waits until it was decided whether a queue went with its last consumer: a client that declares it next gets another one
     /// then. Without a leader, it goes later.
     async fn until_decided(&self, queue: QueueId) {
-        let place = self.node.catalogue(|catalogue| {
-            let (host, name, record) = catalogue.queue_by_id(queue)?;
-            QueuePlace::of(host, name, record).filter(|_| record.auto_delete)
+        let found = self.node.catalogue(|catalogue| {
+            let (_, _, record) = catalogue.queue_by_id(queue)?;
+            record.auto_delete.then_some((record.shard, record.exclusive.is_some()))
         });
-        if let Ok(Some(place)) = place {
-            // The leader does not answer before.
-            let _ = self.node.count_queue(&place).await;
+        if let Ok(Some((shard, is_exclusive))) = found {
+            // The leader does not answer before. Of an exclusive one it tells no client until it has gone, which takes seconds
+            // where it has not seen the consumer leave: only who declares it again is to wait for that.
+            let _ = self.node.count(shard, vec![queue.get()], !is_exclusive).await;
         }
     }
 

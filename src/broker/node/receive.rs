@@ -191,11 +191,7 @@ impl Inner {
                 Err(_) => Reply::NotLeader,
             },
             Call::Count { shard, queues, for_client } => {
-                let counts = self.replica(shard).and_then(|replica| {
-                    let state = replica.group.machine();
-                    if for_client && state.is_paused() { None } else { state.count(&queues) }
-                });
-                counts.map_or(Reply::NotLeader, Reply::Counts)
+                self.count_here(from, shard, &queues, for_client).map_or(Reply::NotLeader, Reply::Counts)
             }
             Call::Attach { shard, attachment } => {
                 self.attach(from, shard, &attachment).map_or(Reply::NotLeader, Reply::Attached)

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use ferrymq_core::Refusal;
 use ferrymq_queue::QueueId;
+use ferrymq_replication::NodeId;
 use tokio::time::timeout;
 
 use super::{Inner, PATIENCE, QueuePlace, level::LEVEL_OF_RENEWAL};
 use crate::{
-    link::Call,
+    link::{Call, QueueCounts},
     session::done,
     shard::{Renewal, Replica},
 };
@@ -72,6 +73,32 @@ impl Inner {
         (!is_passing).then_some(())
     }
 
+    /// Counts queues for a node, where this one leads the shard; `None` where whoever leads is to be asked again.
+    ///
+    /// No declaration renews an exclusive queue. So its owner is not told of one that is to go, as where its last consumer left
+    /// while the leader changed: what is published next would go with it.
+    pub(super) fn count_here(
+        &self,
+        from: NodeId,
+        shard: u32,
+        queues: &[u64],
+        for_client: bool,
+    ) -> Option<Vec<QueueCounts>> {
+        let replica = self.replica(shard)?;
+        let is_to_go = |queue: QueueId| self.is_owned_at(from, queue) && replica.group.machine().is_to_go(queue);
+        if for_client && queues.iter().copied().filter_map(QueueId::new).any(is_to_go) {
+            return None;
+        }
+        let state = replica.group.machine();
+        if for_client && state.is_paused() { None } else { state.count(queues) }
+    }
+
+    /// Whether a queue is exclusive to a session of this node.
+    fn is_owned_at(&self, node: NodeId, queue: QueueId) -> bool {
+        let owner = self.catalogue(|catalogue| catalogue.queue_by_id(queue)?.2.exclusive);
+        matches!(owner, Ok(Some(owner)) if owner.node == node)
+    }
+
     /// Lets renewed queues go with their last consumer again, where one that seemed lost is back: that one does not subscribe
     /// anew, and so does not say it itself.
     pub(super) fn note_consumers(&self, shard: u32, replica: &Arc<Replica>) {
@@ -102,13 +129,20 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_queue::Window;
+    use std::net::Ipv4Addr;
+
+    use bytes::BytesMut;
+    use ferrymq_core::{ConsumerId, Identity, Session as _, VirtualHostName, events};
+    use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
     use futures::FutureExt as _;
 
     use super::*;
     use crate::{
+        catalogue::{Owner, UserRecord},
+        gateway::NewConsumer,
         link::Attachment,
         node::fixture::{first_request, leader, until_put},
+        session::Session,
     };
 
     fn attach(node: &Inner, queue: &QueuePlace) {
@@ -173,6 +207,46 @@ mod tests {
         node.put(queue.shard, None, |commands| commands.create(queue.id));
         node.replica(queue.shard).unwrap().group.machine().pause(term);
         assert_eq!(node.renew_here(queue.shard, queue.id.get()).now_or_never(), Some(None));
+    }
+
+    #[tokio::test]
+    async fn an_owner_is_not_told_of_its_exclusive_queue_whose_last_consumer_no_leader_saw_leave() {
+        let (node, queue, _) = leader().await;
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.create(queue.id);
+        commands.passing(queue.id);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        let replica = node.replica(queue.shard).unwrap();
+        replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
+        let is_told = |from, for_client| node.count_here(from, queue.shard, &[queue.id.get()], for_client).is_some();
+        assert!(is_told(1, true), "one that is not exclusive is renewed");
+        {
+            let mut machine = node.catalogue.get().unwrap().group.machine();
+            let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
+            let record = host.queues.get_mut("q").unwrap();
+            (record.auto_delete, record.exclusive) = (true, Some(Owner { node: 1, run: 1, session: 1 }));
+            let user = UserRecord { password_hash: String::new(), loopback_only: false };
+            machine.catalogue.records.users.insert("app".into(), user);
+        }
+        assert!(!is_told(1, true), "it would lose what it publishes next");
+        assert!(is_told(2, true) && is_told(1, false), "nobody else waits");
+
+        let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
+        let session = Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap();
+        let unseen = node.consumers().add(NewConsumer {
+            session: 1,
+            channel: 1,
+            events: events().0,
+            shard: queue.shard,
+            queue: queue.id,
+            prefetch: None,
+            priority: 0,
+            exclusive: false,
+            memory: node.memory().clone(),
+        });
+        assert!(session.cancel(ConsumerId(unseen.consumer)).now_or_never().is_some(), "nor does its cancel");
+        attach(&node, &queue);
+        assert!(is_told(1, true));
     }
 
     #[tokio::test]

@@ -143,7 +143,8 @@ impl Lead {
         self.is_closing(queue) || (self.left.contains(&queue) && self.is_to_go(queue, machine))
     }
 
-    fn is_to_go(&self, queue: QueueId, machine: &ShardMachine) -> bool {
+    /// Whether a queue is to go with its last consumer, and has none here.
+    pub(super) fn is_to_go(&self, queue: QueueId, machine: &ShardMachine) -> bool {
         machine.is_passing(queue) && self.handouts.get(&queue).is_none_or(|handout| handout.consumers() == 0)
     }
 

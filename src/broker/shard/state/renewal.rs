@@ -33,6 +33,11 @@ impl ShardState {
         Some(Renewal::Begun { term: lead.term })
     }
 
+    /// Whether this leader deletes a queue unless a consumer comes, also where it has not seen the last one leave.
+    pub(crate) fn is_to_go(&self, queue: QueueId) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.is_to_go(queue, &self.machine))
+    }
+
     /// Whether a queue has a consumer within reach.
     pub(crate) fn has_consumer(&self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> bool {
         let handout = self.lead.as_ref().and_then(|lead| lead.handouts.get(&queue));
