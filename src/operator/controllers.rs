@@ -56,6 +56,9 @@ use crate::{
 /// off then: it goes on as with brokers that do not answer, and says so. A backup is made by brokers between reconciles.
 const FOR_BROKERS: Duration = Duration::from_secs(60);
 
+/// Topics that are gone and whose successors are yet to be woken, at most. Those of any more are looked at after their pause.
+const GONE: usize = 1024;
+
 pub(crate) async fn controllers(clients: Clients, settings: Settings, metrics: Metrics) {
     // No watch is of several namespaces: each of those that are looked after has its own.
     let scopes: Vec<Option<String>> = match settings.namespaces.as_slice() {
@@ -77,7 +80,8 @@ fn within(
 ) -> (Stores, impl Future<Output = ()> + use<>) {
     let Clients { calls, watches: client } = clients.clone();
     let clusters = reflected::<MessageQueue>(&client, scope.as_deref());
-    let topics = reflected::<Topic>(&client, scope.as_deref());
+    let (topics, gone) =
+        reflect_topics(watcher(api::<Watched<Topic>>(&client, scope.as_deref()), watcher::Config::default()));
     let users = reflected::<User>(&client, scope.as_deref());
     let backups = reflected::<Backup>(&client, scope.as_deref());
     let stores = Stores {
@@ -91,7 +95,7 @@ fn within(
     let work = async move {
         let scope = scope.as_deref();
         let queues = message_queues(&client, scope, clusters, Arc::clone(&context), metrics.clone());
-        let topics = self::topics(&client, scope, topics, looked_at, Arc::clone(&context), metrics.clone());
+        let topics = self::topics(&client, scope, topics, gone, looked_at, Arc::clone(&context), metrics.clone());
         let users = self::users(&client, scope, users, Arc::clone(&context), metrics.clone());
         let backups = self::backups(&client, scope, backups, context, metrics);
         futures::future::join4(queues, topics, users, backups).await;
@@ -135,15 +139,39 @@ impl<K> Ours for K where
 /// What is known of a kind, and what starts its reconciles.
 type Reflected<K, S> = (Resources<K>, S);
 
+/// Resources as they change.
+type Changed<K> = BoxStream<'static, watcher::Result<Watched<K>>>;
+
 /// All of a kind, and those of it whose spec, labels or deletion changed: what a status says starts no reconcile.
 fn reflected<K: Ours>(
     client: &Client,
     scope: Option<&str>,
 ) -> Reflected<K, impl Stream<Item = watcher::Result<Watched<K>>> + Send + 'static + use<K>> {
-    let (known, writer, whole) = resources();
+    reflect::<K>(watcher(api::<Watched<K>>(client, scope), watcher::Config::default()), drop)
+}
+
+/// The same of topics, and those that are gone.
+fn reflect_topics(
+    told: impl Stream<Item = watcher::Result<watcher::Event<Watched<Topic>>>> + Send + 'static,
+) -> (Reflected<Topic, Changed<Topic>>, mpsc::Receiver<Arc<Topic>>) {
+    let (mut went, gone) = mpsc::channel(GONE);
+    let topics = reflect(told, move |topic: Watched<Topic>| {
+        if let Some(topic) = topic.readable() {
+            let _ = went.try_send(topic);
+        }
+    });
+    (topics, gone)
+}
+
+/// Keeps what a watch tells. `gone` hears of a resource when that has left the store: a second watch could be ahead of it.
+fn reflect<K: Ours>(
+    told: impl Stream<Item = watcher::Result<watcher::Event<Watched<K>>>> + Send + 'static,
+    mut gone: impl FnMut(Watched<K>) + Send + 'static,
+) -> Reflected<K, Changed<K>> {
+    let (known, writer, whole) = resources::<K>();
     // A list is in the store only once it is whole, and a controller passes over what it does not find there.
     let mut listed: Vec<Watched<K>> = Vec::new();
-    let stream = watcher(api::<Watched<K>>(client, scope), watcher::Config::default())
+    let stream = told
         .reflect(writer)
         .map_ok(move |event| {
             let mut stored = Vec::new();
@@ -155,7 +183,7 @@ fn reflected<K: Ours>(
                     stored = std::mem::take(&mut listed);
                 }
                 watcher::Event::Apply(resource) => stored.push(resource),
-                watcher::Event::Delete(_) => {}
+                watcher::Event::Delete(resource) => gone(resource),
             }
             futures::stream::iter(stored).map(Ok::<Watched<K>, watcher::Error>)
         })
@@ -313,17 +341,31 @@ async fn topics(
     client: &Client,
     scope: Option<&str>,
     (known, stream): Reflected<Topic, impl Stream<Item = watcher::Result<Watched<Topic>>> + Send + 'static>,
+    gone: mpsc::Receiver<Arc<Topic>>,
     looked_at: mpsc::Receiver<ObjectRef<Topic>>,
     context: Arc<Context>,
     metrics: Metrics,
 ) {
     let woken = Arc::clone(&context);
     let controller = Controller::for_stream(stream, known.store())
+        .reconcile_on(successors(gone, known.clone(), Arc::clone(&context)))
         .watches_stream(patient(changed_clusters(client, scope)), move |cluster| {
             wake(&known, &woken, |topic| is_of(&topic.spec.cluster, topic, &cluster))
         })
         .reconcile_on(looked_at.map(|topic| topic.into_kind_unchecked(())));
     control("Topic", controller, |it, context| if_readable(it, context, topic::reconcile), context, metrics).await;
+}
+
+/// Those that want the name or a queue of a topic that is gone. What went with it gets no messages until they have made it anew.
+fn successors(
+    gone: mpsc::Receiver<Arc<Topic>>,
+    all: Resources<Topic>,
+    context: Arc<Context>,
+) -> impl Stream<Item = ObjectRef<Watched<Topic>>> + Send + 'static {
+    gone.flat_map(move |gone: Arc<Topic>| {
+        let woken = wake(&all, &context, topic::succeeds(&gone));
+        futures::stream::iter(woken)
+    })
 }
 
 async fn users(
@@ -369,8 +411,8 @@ fn wake<K: Ours>(
     context: &Context,
     is_concerned: impl Fn(&K) -> bool,
 ) -> Vec<ObjectRef<Watched<K>>> {
-    let concerned = all.state().into_iter().filter(|resource| is_concerned(resource));
-    concerned
+    all.select(is_concerned)
+        .into_iter()
         .map(|resource| {
             context.backoff.went_on(&resource.uid().unwrap_or_default());
             ObjectRef::from_obj(&*resource).into_kind_unchecked(())
@@ -422,7 +464,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{resource, user_resource},
+        fixture::{context_with_topics, resource, topic_resource, user_resource},
         links::Link,
     };
 
@@ -446,6 +488,41 @@ mod tests {
         let heard: Vec<_> = changes(futures::stream::iter(told.map(Ok))).try_collect().await.unwrap();
         let gone: Vec<bool> = heard.iter().map(|cluster| cluster.meta().deletion_timestamp.is_some()).collect();
         assert_eq!(gone, [false, true]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_wants_the_name_or_a_queue_of_a_topic_is_looked_at_as_soon_as_that_is_gone() {
+        let named = |name: &str, spec: &str| {
+            let mut topic = topic_resource(spec);
+            (topic.metadata.name, topic.metadata.uid) = (Some(name.to_owned()), Some(name.to_owned()));
+            topic
+        };
+        let watched = |topic: Topic| Watched::Readable(Arc::new(topic));
+        let spec = "{cluster: orders, queues: [{name: payments}]}";
+        let mut elsewhere = named("elsewhere", spec);
+        elsewhere.spec.cluster = "another".to_owned();
+        let all = [
+            named("old", spec),
+            named("same-name", "{cluster: orders, name: old}"),
+            named("same-queue", spec),
+            named("stranger", "{cluster: orders, queues: [{name: mails}]}"),
+            elsewhere,
+        ];
+        let (context, looked_at) = context_with_topics(Vec::new());
+        let context = Arc::new(context);
+        let mut uids: Vec<String> = all.iter().map(|topic| topic.uid().unwrap()).collect();
+        for uid in &uids {
+            context.backoff.failed(uid);
+        }
+        // The list is never whole, so nothing is reconciled: only who is woken is rid of its failure.
+        let applied = all.into_iter().map(watched).map(watcher::Event::Apply);
+        let told: Vec<_> = applied.chain([watcher::Event::Delete(watched(named("old", spec)))]).map(Ok).collect();
+        let (known, gone) = reflect_topics(futures::stream::iter(told).chain(futures::stream::pending()));
+        let controller =
+            topics(&context.client, None, known, gone, looked_at, Arc::clone(&context), Metrics::default());
+        timeout(PATIENCE, Box::pin(controller)).await.unwrap_err();
+        uids.retain(|uid| context.backoff.failures(uid).is_none());
+        assert_eq!(uids, ["same-name", "same-queue"]);
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! The only reads of a reconcile: the topic's cluster, the other topics, and what the broker has. All of it is known
 //! already; the API server is asked only before a topic goes whose cluster stays.
 
+use std::collections::BTreeSet;
+
 use ferrymq_api::{CheckedTopic, Topic};
 
 use crate::{
@@ -67,11 +69,24 @@ pub(crate) async fn for_removal(
 /// Another topic of the same name in the same cluster, where it is older.
 fn older(topic: &CheckedTopic, context: &Context) -> Option<String> {
     // The name first: it tells nearly all others apart.
-    let namesakes = context
-        .topics
-        .select(|other| other.spec.name.as_deref().or(other.metadata.name.as_deref()) == Some(&topic.name));
+    let namesakes = context.topics.select(|other| name_of(other) == Some(topic.name.as_str()));
     let is_in_one_host = |other: &Topic| is_neighbour(other, topic) && other.spec.virtual_host == topic.virtual_host;
     siblings::older(&namesakes, &topic.uid, is_in_one_host)
+}
+
+/// Whether a topic wants the name or a queue of this one.
+pub(crate) fn succeeds(gone: &Topic) -> impl Fn(&Topic) -> bool {
+    let queues: BTreeSet<&String> = gone.spec.queues.iter().map(|queue| &queue.name).collect();
+    move |other: &Topic| {
+        other.spec.cluster == gone.spec.cluster
+            && other.metadata.namespace == gone.metadata.namespace
+            && other.spec.virtual_host == gone.spec.virtual_host
+            && (name_of(other) == name_of(gone) || other.spec.queues.iter().any(|queue| queues.contains(&queue.name)))
+    }
+}
+
+fn name_of(topic: &Topic) -> Option<&str> {
+    topic.spec.name.as_deref().or(topic.metadata.name.as_deref())
 }
 
 /// Whether there is a topic of this uid for the same cluster.
