@@ -64,7 +64,7 @@ spec:
                     properties:
                       routingKey:
                         default: ""
-                        description: The key or pattern.
+                        description: "The key or pattern. Left out, it is empty: of a `topic` or `direct` exchange, only messages with an empty routing key\ncome then. For all messages of a `topic` exchange, say `#`."
                         maxLength: 255
                         type: string
                       source:

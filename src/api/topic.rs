@@ -160,7 +160,8 @@ pub struct TopicBindingSpec {
     #[x_kube(validation = Rule::new("self.size() > 0 && !self.matches('[\\\\x00\\\\n\\\\r]')").message(sentence::BINDING_SOURCE))]
     pub source: String,
 
-    /// The key or pattern.
+    /// The key or pattern. Left out, it is empty: of a `topic` or `direct` exchange, only messages with an empty routing key
+    /// come then. For all messages of a `topic` exchange, say `#`.
     #[serde(default)]
     #[schemars(length(max = 255))]
     pub routing_key: String,
