@@ -92,6 +92,12 @@ impl Catalogue {
         Answer::Done
     }
 
+    /// Whether a node at this place was replaced, and not as one of those that a person had the cluster go on without: their
+    /// records have no UUID any more. None is forgotten while a shard has no leader.
+    pub(crate) fn was_replaced_unasked(&self, ordinal: u32) -> bool {
+        self.records.nodes.values().any(|node| node.ordinal == ordinal && node.replaced && !node.uuid.is_empty())
+    }
+
     /// The queues that a shard is to have, and the number up to which it is to have no others. Nothing for one that was
     /// replaced: what is left of it may still take itself for the leader, and all that gets into its log is inherited.
     pub(crate) fn wanted_in(&self, shard: u32) -> Option<(BTreeSet<u64>, u64)> {
@@ -202,6 +208,17 @@ pub(super) mod tests {
             assert_eq!(catalogue.heirs, BTreeMap::from([(14, 3)]));
             assert_eq!(catalogue.first_voters(&catalogue.records.shards[&14]), BTreeSet::from([1]));
         }
+    }
+
+    #[test]
+    fn a_node_that_is_replaced_after_a_recovery_is_told_from_those_that_the_cluster_went_on_without() {
+        let mut catalogue = of(3, 3);
+        catalogue.apply(Command::GoOnWith { cluster_id: "c#1-u-0".into(), nodes: BTreeSet::from([1]) });
+        for ordinal in [1, 2, 0] {
+            assert!(!catalogue.was_replaced_unasked(ordinal));
+            catalogue.apply(Command::AddNode(NodeRecord::at(ordinal)));
+        }
+        assert_eq!([0, 1, 2].map(|ordinal| catalogue.was_replaced_unasked(ordinal)), [true, false, false]);
     }
 
     #[test]

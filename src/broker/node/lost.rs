@@ -29,6 +29,17 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// How often shards are looked at that nothing is lost with, while a node that was replaced is not forgotten.
 const LOOK_AT_DISPENSABLE: Duration = Duration::from_secs(5);
 
+/// When it was decided that a shard is given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Decided {
+    /// It is only asked what would be lost.
+    NotYet,
+    /// For what is left of it now.
+    Now,
+    /// For what was left then, of it or of the one whose place it took: there may be less by now.
+    Before,
+}
+
 /// What a node has of a shard.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(super) struct Remains {
@@ -164,7 +175,7 @@ impl Inner {
                 Some(true) if is_made => {}
                 Some(_) => {
                     if matches!(self.catalogue(|catalogue| catalogue.given_up.contains(&shard)), Ok(true))
-                        && let Err(error) = self.give_up_shard(shard, false).await
+                        && let Err(error) = self.give_up_as(shard, Decided::Before).await
                     {
                         tracing::debug!(shard, %error, "a shard does not go on yet with what is left of it");
                     }
@@ -363,6 +374,10 @@ impl Inner {
     /// Gives up a shard of which no majority can come back, as a person decides: another one takes its queues, and what is left of
     /// them. Gives what is lost by that, as a sentence; a dry run changes nothing.
     pub(super) async fn give_up_shard(&self, shard: u32, dry_run: bool) -> Result<String, PlacementRefusal> {
+        self.give_up_as(shard, if dry_run { Decided::NotYet } else { Decided::Now }).await
+    }
+
+    async fn give_up_as(&self, shard: u32, decided: Decided) -> Result<String, PlacementRefusal> {
         // A broker that this one has not heard of may have all of it.
         self.catch_up().await?;
         let seen = self.seen_of_catalogue();
@@ -389,6 +404,10 @@ impl Inner {
             return Err(has_nothing());
         }
         let set_aside: Vec<String> = left.iter().filter(|(_, it)| it.there).map(|(node, _)| ordinal(node)).collect();
+        let is_unforeseen = self.catalogue(|catalogue| {
+            let mut ordinals = left.iter().filter(|(_, it)| it.there).filter_map(|(node, _)| nodes.get(node));
+            ordinals.any(|ordinal| catalogue.was_replaced_unasked(*ordinal))
+        })?;
         let told = match (self.names_in(&BTreeSet::from([shard])), most) {
             (None, _) => "no queue is in it".to_owned(),
             (Some(queues), Some((node, true))) => {
@@ -402,10 +421,16 @@ impl Inner {
             (Some(queues), None) if set_aside.is_empty() => format!("{queues} lose all of their messages, and stay"),
             (Some(queues), None) => {
                 let brokers = set_aside.join(" and ");
+                // Whoever decided may have been told that all is there, by the very broker that has set it aside since.
+                if decided == Decided::Before && is_unforeseen {
+                    return Err(PlacementRefusal::Refused(format!(
+                        "the last copy of {queues} may lie in data that {brokers} set aside; a person gives shard {shard} up"
+                    )));
+                }
                 format!("{queues} lose all of their messages, and stay; some may lie in data that {brokers} set aside")
             }
         };
-        if !dry_run {
+        if decided != Decided::NotYet {
             self.replace(shard, most, seen).await?;
             tracing::error!(shard, told, "a shard was given up, as no majority of it could come back");
         }

@@ -1,8 +1,10 @@
+use ferrymq_replication::Damage;
 use futures::FutureExt;
 
 use super::*;
 use crate::{
-    catalogue::{LEVEL_OF_RESTORING_AGAIN, Restoration, ShardSource, Upto},
+    catalogue::{LEVEL_OF_RESTORING_AGAIN, NodeRecord, Restoration, ShardSource, Upto},
+    data::Record,
     node::fixture::{lead_catalogue, leader, until},
 };
 
@@ -177,6 +179,42 @@ async fn a_shard_that_moved_to_a_node_that_was_never_heard_is_replaced_only_wher
         node.replace_lost_shards(&mut before).await;
         assert_eq!(shards.map(|shard| node.shard_record(shard).is_none()), [false, false, false, is_replaced]);
     }
+}
+
+/// A node that has set its data aside, and has come in the place of one with this UUID. Gives two shards that were given up, and of
+/// which nothing is left, after it has looked at them: one with a queue, and one without.
+async fn having_set_aside(uuid: &str) -> (Arc<Inner>, [u32; 2]) {
+    let (node, queue, _) = leader().await;
+    let group = lead_catalogue(&node).await;
+    group.machine().catalogue.apply(Command::ShardLost { shard: queue.shard });
+    let shards = [13, queue.shard % 12 + 1];
+    for shard in shards {
+        group.machine().catalogue.apply(Command::ShardBegun { shard });
+        group.machine().catalogue.given_up.insert(shard);
+    }
+    let replaced = NodeRecord { uuid: uuid.into(), replaced: true, ..NodeRecord::at(0) };
+    group.machine().catalogue.records.nodes.insert(2, replaced);
+    let directory = &node.settings.directory;
+    let damage = Damage { path: directory.clone(), offset: 0, problem: "a checksum is wrong".into() };
+    *node.damage.lock().unwrap() = Some(Record::found(directory, &damage, None));
+    node.replace_lost_shards(&mut BTreeSet::from(shards)).await;
+    (node, shards)
+}
+
+#[tokio::test]
+async fn queues_that_were_to_go_on_with_what_was_set_aside_since_begin_empty_only_once_a_person_says_so() {
+    let (node, [with_queue, unused]) = having_set_aside("its maker").await;
+    assert!(node.shard_record(with_queue).is_some());
+    assert!(node.shard_record(unused).is_none());
+    let told = node.give_up_shard(with_queue, false).await.unwrap();
+    assert!(told.ends_with("some may lie in data that broker 0 set aside"), "{told}");
+    assert!(node.shard_record(with_queue).is_none());
+}
+
+#[tokio::test]
+async fn no_shard_waits_for_what_a_broker_has_set_aside_that_a_person_had_the_cluster_go_on_without() {
+    let (node, shards) = having_set_aside("").await;
+    assert_eq!(shards.map(|shard| node.shard_record(shard)), [None, None]);
 }
 
 #[tokio::test]
