@@ -19,8 +19,6 @@ use super::{Intake, ShardState, intake::Answers};
 
 /// Bytes of entries at which no more are read ahead of consumers.
 const READ_AHEAD_BYTES: usize = 1 << 20;
-/// How often an entry is looked up that is being written elsewhere meanwhile.
-const FINDS: usize = 3;
 /// A leader that no majority has answered for so long hands nothing out. Far more than its lease, which slow disks let run out
 /// again and again.
 const PAUSE_AFTER: Duration = Duration::from_secs(5);
@@ -135,18 +133,15 @@ impl Replica {
 
 /// An entry of the log; none where it is nowhere, or cannot be read: then the node stops, or is filled anew.
 fn find(group: &Group<ShardState>, entry: u64) -> Option<Bytes> {
-    for _ in 0..FINDS {
-        match group.command(entry) {
-            Ok(bytes) => return Some(bytes),
-            // It is needed no more, or was written elsewhere just when it was looked up.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => {
-                tracing::error!(shard = group.id(), entry, %error, "an entry cannot be read");
-                return None;
-            }
+    match group.command(entry) {
+        Ok(bytes) => Some(bytes),
+        // It is needed no more.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(error) => {
+            tracing::error!(shard = group.id(), entry, %error, "an entry cannot be read");
+            None
         }
     }
-    None
 }
 
 async fn follow_leadership(group: Arc<Group<ShardState>>, on_leader: Arc<dyn OnLeader>, serves: Arc<AtomicU64>) {
