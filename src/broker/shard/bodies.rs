@@ -29,12 +29,11 @@ enum State {
 }
 
 impl Bodies {
-    /// Takes an entry.
+    /// Takes an entry; one that is here already counts as having come now.
     pub(super) fn insert(&mut self, entry: u64, bytes: Bytes) {
+        self.forget(&[entry]);
         let size = bytes.len();
-        if self.entries.insert(entry, Body { bytes: size, state: State::Closed(bytes) }).is_some() {
-            return;
-        }
+        self.entries.insert(entry, Body { bytes: size, state: State::Closed(bytes) });
         self.order.push_back(entry);
         self.bytes += size;
         while self.bytes > BUDGET && self.order.len() > 1 {
@@ -70,5 +69,21 @@ impl Bodies {
                 self.order.remove(at);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_comes_again_counts_with_the_size_that_it_has_now() {
+        let mut bodies = Bodies::default();
+        bodies.insert(1, Bytes::new());
+        bodies.insert(2, Bytes::from_static(b"other"));
+        bodies.insert(1, Bytes::from(vec![0; BUDGET]));
+        assert_eq!((bodies.bytes, bodies.has(1), bodies.has(2)), (BUDGET, true, false));
+        bodies.forget(&[1]);
+        assert_eq!((bodies.bytes, bodies.order.len()), (0, 0));
     }
 }
