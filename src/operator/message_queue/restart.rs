@@ -152,6 +152,10 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
 /// Whether others may be restarted though this broker does not serve. What it is made of is then tried by who is restarted: else
 /// that one would come back as it was, again and again. One whose volume is lost never starts, and waits for the others.
 pub(super) fn is_passed_over(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
+    #[cfg(test)]
+    if crate::model::Flaw::LeaveTrialToSpare.is_set() {
+        return observed.lost_volumes.contains_key(&ordinal);
+    }
     !serves_clients(observed, ordinal)
         && (is_spare(cluster, observed, ordinal) || observed.lost_volumes.contains_key(&ordinal))
 }

@@ -37,6 +37,11 @@ impl Denial {
     pub(super) fn by_webhook(kind: &'static str) -> Self {
         Self { is_quota: false, ..Self::by_quota(kind) }
     }
+
+    /// Nothing is denied any more at this time.
+    pub(super) fn is_over(&self, now: u64) -> bool {
+        now >= self.until
+    }
 }
 
 impl World {

@@ -33,6 +33,8 @@ pub(crate) enum Flaw {
     KeepOrphans,
     /// An event has the password of the first user.
     TellPassword,
+    /// A pod that is to help out and has no machine is the one to try what is new: who is restarted comes back as it was.
+    LeaveTrialToSpare,
 }
 
 thread_local! {
@@ -40,6 +42,7 @@ thread_local! {
 }
 
 impl Flaw {
+    /// All that seeds come to. `LeaveTrialToSpare` takes a story, as no seed asks for smaller volumes.
     pub(super) const ALL: [Self; 14] = [
         Self::FormBeforeRecord,
         Self::FormOverVolumes,

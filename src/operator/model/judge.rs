@@ -23,6 +23,9 @@ const SCALED_WITHIN: u64 = 5_000;
 /// The status says what is within this time, in milliseconds: an operator that was killed may be away for a quarter of it.
 const TRUE_WITHIN: u64 = 60_000;
 
+/// So often a broker may be taken away as what it was before, while nothing goes wrong and nothing else is asked for.
+const MOST_RESTARTS: u32 = 3;
+
 pub(super) const CLUSTER: &str = "messagequeues/orders";
 
 pub(super) const USER: &str = "users/billing";
@@ -33,6 +36,8 @@ pub(super) struct Judge {
     pub(super) broken: Vec<String>,
     /// Brokers that served when they were taken away, and are not back yet, with the uids of the pods that they had.
     away: BTreeMap<u32, String>,
+    /// How often the operator has taken a broker away since the last fault, by all that would make it another restart.
+    restarts: BTreeMap<String, u32>,
     /// Since when each node is one of the cluster.
     members: BTreeMap<u64, u64>,
     /// Since when the cluster is paused.
@@ -132,6 +137,7 @@ impl World {
     pub(super) fn judge_restart(&mut self, key: &str, pod: &Value) {
         let process = self.brokers.processes.get(uid(pod)).filter(|_| is_ready(pod));
         let Some(process) = process.filter(|process| process.phase == Phase::Serving).cloned() else { return };
+        self.judge_repetition(key, pod, &process.disk);
         let Some((cluster, node)) = self.brokers.cluster_of(&process.disk) else { return };
         let up = self.brokers.up(cluster);
         let mut wrong = Vec::new();
@@ -148,6 +154,26 @@ impl World {
         if let Some(wrong) = wrong.pop() {
             self.broken(wrong);
         }
+    }
+
+    /// A restart gets a broker somewhere. With another volume, spec or life of the operator the count begins anew.
+    fn judge_repetition(&mut self, key: &str, pod: &Value, volume: &str) {
+        let Some(cluster) = self.objects.get(CLUSTER) else { return };
+        let revision = &pod["metadata"]["labels"]["controller-revision-hash"];
+        let generation = &cluster["metadata"]["generation"];
+        let restart = format!("{volume} {revision} {} {generation} {}", uid(cluster), self.life());
+        let times = self.judge.restarts.entry(restart).or_default();
+        *times += 1;
+        if *times > MOST_RESTARTS {
+            self.broken(format!("{key} is taken away again and again, and comes back as it was: {revision}"));
+        }
+    }
+
+    /// Whether the API server, admission and the machines are as they should be. Else a restart may be in vain.
+    fn is_calm(&self) -> bool {
+        self.weather == Weather::default()
+            && self.denial.is_over(self.now())
+            && self.machines.values().all(|machine| machine.silent.is_none() && !machine.drained)
     }
 
     /// No volume goes that others are not whole without, but with its cluster; and then none that was to stay.
@@ -214,6 +240,9 @@ impl World {
     pub(super) fn judge_state(&mut self) {
         let now = self.now();
         let since = |holds: bool, since: Option<u64>| if holds { since.or(Some(now)) } else { None };
+        if !self.is_calm() {
+            self.judge.restarts.clear();
+        }
         // One that is being deleted is as good as gone: nothing is asked of it any more, and its status stays.
         if let Some(cluster) = self.objects.get(CLUSTER).filter(|cluster| !is_going(cluster)) {
             self.judge.paused = since(cluster["spec"]["paused"] == true, self.judge.paused);

@@ -317,6 +317,9 @@ impl World {
                 free.retain(|name| name == host);
             }
         }
+        if self.unplaceable == Some(name) {
+            free.clear();
+        }
         free.sort_by_key(|name| pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"] == name.as_str()).count());
         let Some(machine) = free.first().cloned() else {
             self.set_condition(key, "PodScheduled", false, "Unschedulable");

@@ -1,5 +1,5 @@
-//! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused, and
-//! one that is deleted just after it has grown.
+//! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused,
+//! one that is deleted just after it has grown, and one that gets another image while no machine takes who is to help out.
 
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use super::{
     admin::answer_on_this_thread,
     admission::Denial,
+    flaw::Flaw,
     judge::CLUSTER,
-    kubernetes::SET,
+    kubernetes::{SET, is_ready},
     objects::uid,
     world::{Shared, World, lock, operate, pass},
 };
@@ -19,13 +20,18 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// The operator at work in a world, where nothing is broken by the end of the story.
 async fn under(world: &Shared, story: impl Future<Output = ()>) {
+    assert_eq!(broken_by(world, story).await, Vec::<String>::new());
+}
+
+/// The operator at work in a world: what is broken by the end of the story.
+async fn broken_by(world: &Shared, story: impl Future<Output = ()>) -> Vec<String> {
     answer_on_this_thread(world);
     tokio::select! {
         biased;
         () = story => {}
         () = operate(world) => {}
     }
-    assert_eq!(lock(world).judge.broken, Vec::<String>::new());
+    lock(world).judge.broken.clone()
 }
 
 /// Waits for ten minutes at most.
@@ -145,4 +151,43 @@ async fn a_volume_that_was_made_too_late_to_be_marked_goes_with_the_others_unles
             "{policy}, {field}, given: {is_given}"
         );
     }
+}
+
+/// The image changes while no machine takes the broker that is to help out with smaller volumes. It ends when the others serve
+/// with that image, or something is broken.
+async fn change_image_without_help(world: &Shared) {
+    make_cluster(world, "Retain").await;
+    lock(world).unplaceable = Some("orders-3");
+    ask_for_smaller_volumes(world, Denial::default());
+    until(world, "one is to help out", |world| world.objects.get("pods/orders-3").is_some()).await;
+    pass(world, MINUTE).await;
+    lock(world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:2"));
+    until(world, "three brokers serve with the new image", |world| {
+        let is_new = |pod: &Value| is_ready(pod) && pod["spec"]["containers"][0]["image"] == "ferrymq:2";
+        let new = world.objects.of("pods").iter().filter(|(_, pod)| is_new(pod)).count();
+        new == 3 || !world.judge.broken.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_image_reaches_the_brokers_while_one_that_is_to_help_out_has_no_machine() {
+    let world = World::new(1, None);
+    under(&world, change_image_without_help(&world)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_that_leaves_the_trial_to_one_that_is_to_help_out_is_found_out() {
+    Flaw::set(Some(Flaw::LeaveTrialToSpare));
+    let mut broken = Vec::new();
+    // A pod that is made anew before the operator looks again gets the image all the same.
+    for seed in 1..=20 {
+        let world = World::new(seed, None);
+        broken = broken_by(&world, change_image_without_help(&world)).await;
+        if !broken.is_empty() {
+            break;
+        }
+    }
+    Flaw::set(None);
+    assert!(broken.iter().any(|what| what.contains("again and again")), "{broken:?}");
 }

@@ -77,6 +77,8 @@ pub(super) struct World {
     pub(super) events: Events,
     pub(super) brokers: Brokers,
     pub(super) machines: BTreeMap<String, Machine>,
+    /// The pod that no machine takes, by its name.
+    pub(super) unplaceable: Option<&'static str>,
     /// When the next thing happens to a pod, by its uid.
     pub(super) due: BTreeMap<String, u64>,
     pub(super) judge: Judge,
@@ -110,6 +112,7 @@ impl World {
             events: Events::default(),
             brokers: Brokers::default(),
             machines: BTreeMap::new(),
+            unplaceable: None,
             due: BTreeMap::new(),
             judge: Judge::default(),
             weather: Weather::default(),
