@@ -239,9 +239,12 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
     let counts = |other: u32| !is_next || serves_clients(observed, other) || !is_spare(cluster, observed, other);
     let mut renewed = current(observed).map(|(other, _)| other).filter(|it| *it != ordinal && counts(*it)).peekable();
     let is_tried = renewed.peek().is_some();
+    let is_empty = observed.node(ordinal).is_some_and(|node| node.phase == Phase::Unformed);
     let is_back = |other: u32| match observed.node(other).map(|node| node.phase) {
+        // Nobody is there to take either of them in.
+        Some(Phase::Unformed) if none_serves && is_empty => true,
         // Alone it cannot serve: that it answers is all that can be asked of it.
-        Some(phase) => matches!(phase, Phase::Serving | Phase::Unformed) || (none_serves && cannot_start),
+        Some(phase) => phase == Phase::Serving || (none_serves && cannot_start),
         None => serves_clients(observed, other),
     };
     // A volume that went with its machine is not given up before this one serves, which it never may as it is.
@@ -259,11 +262,7 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
             name(ordinal)
         ));
     }
-    if cannot_start
-        || is_awaited
-        || is_tried
-        || observed.node(ordinal).is_some_and(|node| node.phase == Phase::Unformed)
-    {
+    if cannot_start || is_awaited || is_tried || is_empty {
         return None;
     }
     let needs_it = |view: &ClusterStatus| !stopped_without(view, ordinal).is_empty();

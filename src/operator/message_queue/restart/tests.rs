@@ -271,6 +271,27 @@ fn one_that_starts_again_is_left_alone_while_the_last_one_is_not_back() {
 }
 
 #[test]
+fn an_empty_broker_that_is_not_taken_in_does_not_show_that_a_spec_runs() {
+    let empty = |observed: &mut Observed, ordinal: u32| {
+        unready(observed, ordinal);
+        observed.brokers.insert(ordinal, Ok(node(ordinal, Phase::Unformed, None)));
+    };
+    let decided = |observed: &Observed| decide(&three(), observed, Gate::Open, MUCH_LATER);
+    let mut observed = rolling(["old", "old", "new"]);
+    empty(&mut observed, 2);
+    starting(&mut observed, 1);
+    assert!(matches!(decided(&observed), Restart::Wait(_)), "the majority is lost for good");
+    // Where none serves, nobody can take it in: that is not waited for without end.
+    starting(&mut observed, 0);
+    assert!(matches!(decided(&observed), Restart::Wait(_)));
+    assert_eq!(where_none_serves(&observed, MUCH_LATER), Some(0));
+    crash(&mut observed, 1);
+    assert_eq!(decided(&observed), Restart::Replace(1));
+    (0..2).for_each(|ordinal| empty(&mut observed, ordinal));
+    assert_eq!(decided(&observed), Restart::Replace(0), "it has nothing to come back with");
+}
+
+#[test]
 fn one_that_starts_again_is_left_alone_where_the_others_cannot_do_without_it() {
     let mut observed = rolling(["old", "old", "old"]);
     starting(&mut observed, 1);
