@@ -2,6 +2,8 @@
 
 mod members;
 mod requests;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 mod view;
 
@@ -109,7 +111,7 @@ impl Pending {
 pub struct Group<M: Machine> {
     id: GroupId,
     node: NodeId,
-    raft: Raft<Types, Host<M>>,
+    raft: Arc<Raft<Types, Host<M>>>,
     transport: Arc<dyn Transport>,
     machine: Arc<Mutex<M>>,
     pub(crate) log: GroupLog,
@@ -149,6 +151,19 @@ impl<M: Machine> Group<M> {
         machine: Arc<Mutex<M>>,
         timing: Timing,
     ) -> io::Result<Arc<Self>> {
+        Self::open_with(id, node, store, transport, machine, timing, Config::default()).await
+    }
+
+    /// As [`Group::open`], with `defaults` for all that is not set here.
+    async fn open_with(
+        id: GroupId,
+        node: NodeId,
+        store: Arc<Store>,
+        transport: Arc<dyn Transport>,
+        machine: Arc<Mutex<M>>,
+        timing: Timing,
+        defaults: Config,
+    ) -> io::Result<Arc<Self>> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let config = Config {
             cluster_name: format!("shard-{id}"),
@@ -166,7 +181,7 @@ impl<M: Machine> Group<M> {
             max_in_snapshot_log_to_keep: u64::MAX,
             max_payload_entries: 64,
             replication_lag_threshold: u64::MAX,
-            ..Config::default()
+            ..defaults
         };
         let mut config = config.validate().map_err(io::Error::other)?;
         let log = store.log(id)?;
@@ -183,6 +198,8 @@ impl<M: Machine> Group<M> {
             let network =
                 Network { group: id, transport: transport.clone(), log: log.clone(), outgoing: outgoing.clone() };
             let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;
+            let raft = Arc::new(raft);
+            Self::tick_only_between_votes(&raft, &log);
             // Openraft tells of no members until its task has run, which it has once it answers anything.
             raft.is_initialized().await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(raft)
@@ -252,6 +269,21 @@ impl<M: Machine> Group<M> {
             }
         });
         leadership
+    }
+
+    /// Stops openraft's ticks while it waits for a vote, which on a full disk has no limit. It takes nothing out of its channel
+    /// meanwhile, and then sends to it itself: were that full of ticks, it would wait for good. Nothing else keeps sending there.
+    fn tick_only_between_votes(raft: &Arc<Raft<Types, Host<M>>>, log: &GroupLog) {
+        let (raft, mut saves_vote) = (Arc::downgrade(raft), log.saves_vote.subscribe());
+        // One may be under way already.
+        saves_vote.mark_changed();
+        task::spawn(async move {
+            while saves_vote.changed().await.is_ok() {
+                let Some(raft) = raft.upgrade() else { break };
+                let waits = *saves_vote.borrow_and_update();
+                raft.runtime_config().tick(!waits);
+            }
+        });
     }
 
     /// Lets a replica that forgot want to lead once it has as much as it had. What it is filled with until then names the members

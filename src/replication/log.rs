@@ -74,6 +74,8 @@ pub(crate) struct GroupLog {
     on_disk: watch::Sender<OnDisk>,
     failure: Failure,
     pub(crate) patience: Patience,
+    /// Whether openraft waits for a vote to come to the disk.
+    pub(crate) saves_vote: watch::Sender<bool>,
 }
 
 impl GroupLog {
@@ -81,8 +83,19 @@ impl GroupLog {
     pub(crate) fn new(group: GroupId, journal: Journal, index: LogIndex, held_from: u64, failure: Failure) -> Self {
         let (on_disk, kept_to) = (index.on_disk(), Arc::new(AtomicU64::new(index.kept_to())));
         let (index, held_from) = (Arc::new(Mutex::new(index)), Arc::new(AtomicU64::new(held_from)));
-        let patience = Patience::default();
-        Self { group, journal, index, machine: Arc::default(), held_from, kept_to, on_disk, failure, patience }
+        let (patience, saves_vote) = (Patience::default(), watch::Sender::new(false));
+        Self {
+            group,
+            journal,
+            index,
+            machine: Arc::default(),
+            held_from,
+            kept_to,
+            on_disk,
+            failure,
+            patience,
+            saves_vote,
+        }
     }
 
     pub(crate) fn index(&self) -> MutexGuard<'_, LogIndex> {

@@ -207,7 +207,10 @@ impl RaftLogStorage<Types> for GroupLog {
         let (tell, told) = told();
         let since = Instant::now();
         self.write_vote(&mut self.index(), *vote, tell)?;
-        self.synced(told).await?;
+        self.saves_vote.send_replace(true);
+        let synced = self.synced(told).await;
+        self.saves_vote.send_replace(false);
+        synced?;
         self.patience.saved(*vote, since.elapsed());
         Ok(())
     }
