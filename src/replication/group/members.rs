@@ -105,7 +105,13 @@ impl<M: Machine> Group<M> {
     }
 
     /// Voters that vote no more stay as learners.
+    ///
+    /// Only once this leader has committed in its own term, which openraft does not ask for. Until then an earlier one may come
+    /// back with another end of a change that is halfway done, and the majorities of the two ends need have nobody in common.
     async fn change_members(&self, change: ChangeMembers<NodeId, EmptyNode>) -> Result<(), ReconfigureError> {
+        if !self.view().leadership.leading {
+            return Err(self.reconfigure_error("this replica does not lead, or has committed nothing in its term yet"));
+        }
         let changed = self.raft.change_membership(change, true).await;
         changed.map(|_| ()).map_err(|error| self.reconfigure_error(error))
     }

@@ -421,3 +421,31 @@ async fn a_leader_takes_no_command_that_is_for_an_earlier_term() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_changes_no_members_before_it_has_committed_in_its_term() {
+    in_time(async {
+        let cluster = Cluster::of_three().await;
+        cluster.say("a").await;
+        cluster.all_have(&["a"]).await;
+        let old = cluster.leader().await.view().leadership;
+        cluster.wire.bulk_is_cut.store(true, Ordering::Relaxed);
+        cluster.wire.cut.lock().unwrap().extend(old.leader);
+        // Its heartbeats are answered, so it has a lease.
+        let elected = loop {
+            let found = (1..=3).map(|node| cluster.group(node)).find(|group| {
+                let term = group.view().leadership.term;
+                term > old.term && group.has_heard_majority(term, Duration::from_millis(100)) == Some(true)
+            });
+            if let Some(group) = found {
+                break group;
+            }
+            tokio::task::yield_now().await;
+        };
+        let (three, fourth) = (BTreeSet::from([1, 2, 3]), BTreeSet::from([4]));
+        let changed = timeout(Duration::from_secs(2), elected.reconfigure(&three, &fourth)).await;
+        assert!(matches!(changed, Ok(Err(_))), "{changed:?}");
+        assert!(elected.view().has_members(&three, &BTreeSet::new()));
+    })
+    .await;
+}
