@@ -207,7 +207,8 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     let lost: Vec<String> = lost.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     Some(format!(
         "what {} had is gone, and without that there is no majority of {} brokers: set replicas to 0, bring all volumes \
-         back, and only then put replicas back; or see what {left} has, \
+         back, and only then put replicas back (only the original volumes, no snapshots: these can overwrite what {left} \
+         has); or see what {left} has, \
          and decide whether the cluster goes on with it: kubectl exec {left} --namespace {} -- /ferrymq ctl recover",
         lost.join(", "),
         members.len(),
@@ -394,6 +395,7 @@ mod tests {
         let told = few_left(&three(), &observed).unwrap();
         assert!(told.starts_with("what orders-0, orders-2 had is gone") && told.contains("exec orders-1 "), "{told}");
         assert!(told.contains("set replicas to 0, bring all volumes back"), "{told}");
+        assert!(told.contains("no snapshots: these can overwrite what orders-1 has"), "{told}");
         // One that does not answer may have its data.
         observed.brokers.insert(2, Err("timed out".to_owned()));
         assert_eq!(few_left(&three(), &observed), None);
