@@ -176,7 +176,13 @@ fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
 /// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
 /// somebody deleted its claim.
 pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
-    let is_needed = |view: &ClusterStatus| !majority::lost_without(view, &[ordinal]).is_empty();
+    let is_needed = |view: &ClusterStatus| {
+        // One that stops already with its volume is not to be counted on, though it answers while it hands over.
+        let stop = observed.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some());
+        let mut away: Vec<u32> = stop.map(|(other, _)| *other).filter(|other| loses_volume(observed, *other)).collect();
+        away.push(ordinal);
+        !majority::lost_without(view, &away).is_empty()
+    };
     loses_volume(observed, ordinal) && observed.view.as_ref().is_none_or(is_needed)
 }
 

@@ -411,6 +411,20 @@ mod tests {
     }
 
     #[test]
+    fn no_second_broker_is_to_be_stopped_while_the_first_one_stops_with_its_volume() {
+        let mut observed = rolling(["new", "new", "new"]);
+        let cluster = cluster("{storage: {size: 1Gi}}");
+        let deleted = || serde_json::from_value(json!("2026-11-22T12:00:00Z")).unwrap();
+        observed.claims.get_mut(&2).unwrap().metadata.deletion_timestamp = deleted();
+        observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
+        let message = of_going_claims(&cluster, &observed).unwrap().message;
+        assert!(message.contains("kubectl delete pod/orders-2"), "the first one keeps its volume: {message}");
+        observed.claims.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
+        let message = of_going_claims(&cluster, &observed).unwrap().message;
+        assert!(message.contains("orders-2 has what no majority") && !message.contains("kubectl delete"), "{message}");
+    }
+
+    #[test]
     fn a_claim_without_its_volume_is_to_be_deleted_only_where_the_others_can_fill_its_broker() {
         let told = |seen| {
             let mut observed = Observed { view: seen, ..rolling(["new", "new", "new"]) };
