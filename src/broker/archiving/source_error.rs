@@ -109,6 +109,17 @@ pub enum SourceError {
         /// The folder that would be taken.
         later: String,
     },
+    /// Two clusters of one name ran side by side, and the one that began first went on for longer.
+    #[error(
+        "the archive in {later} was begun last, but the one in {earlier} went on after its end, as after a rehearsal under the \
+         same name; name the folder that is to be restored, as spec.restoreFrom.cluster of a new MessageQueue or by --cluster"
+    )]
+    Outlived {
+        /// The folder that was begun first.
+        earlier: String,
+        /// The folder that would be taken.
+        later: String,
+    },
     /// There is no such backup, or it cannot be read.
     #[error(transparent)]
     Backup(ArchiveError),

@@ -2,12 +2,18 @@
 
 use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 
-use super::{Found, RestoreTarget, find, history::goes_on};
+use super::{
+    Found, RestoreTarget, find,
+    history::{goes_on, last_command_at},
+};
 use crate::{
     archiving::{ArchiveOpener, SourceError, read_to_restore},
     catalogue::CATALOGUE_GROUP,
     identity::formed_as,
 };
+
+/// By how many milliseconds the clocks of two clusters may differ.
+const CLOCKS_APART: u64 = 10_000;
 
 /// Finds what makes a cluster as it was: in the folder that is named, or in the last of those in it that have that.
 pub(crate) async fn find_in(
@@ -61,6 +67,10 @@ pub(crate) async fn find_in(
                         let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
                         return Err(SourceError::TwoHistories { earlier, later });
                     }
+                    if of_earlier.cluster_id != record.cluster_id && outlived(earlier, (record, archive)).await? {
+                        let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
+                        return Err(SourceError::Outlived { earlier, later });
+                    }
                 }
                 return Ok(found);
             }
@@ -89,6 +99,12 @@ async fn may_lack(
         }
     }
     Ok(false)
+}
+
+/// Whether a cluster went on after the last command of one that began later. Then both were there at any time that the later one has.
+async fn outlived(earlier: &Archive, (of_later, later): (&ClusterRecord, &Archive)) -> Result<bool, ArchiveError> {
+    let until = last_command_at(earlier).await?.saturating_sub(CLOCKS_APART);
+    Ok(until > of_later.began_at && until > last_command_at(later).await?)
 }
 
 #[cfg(test)]
@@ -195,6 +211,40 @@ mod tests {
                 match folder_taken(&both, &target).await {
                     Ok(folder) if is_taken => assert_eq!(folder, later.cluster(), "{case}"),
                     Err(SourceError::TwoHistories { earlier, later }) if !is_taken => {
+                        assert_eq!([earlier, later], ["shop/orders/1", "shop/orders/2"], "{case}");
+                    }
+                    taken => panic!("{case}: {taken:?}"),
+                }
+                for named in [&earlier, &later] {
+                    assert_eq!(folder_taken(named, &target).await.unwrap(), named.cluster(), "{case}");
+                }
+            }
+            assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_folder_that_an_earlier_cluster_has_outlived_is_restored_only_where_it_is_named() {
+        for (case, of_earlier, of_later, is_taken) in [
+            ("a rehearsal", 900_000, Some(110_000), false),
+            ("an idle rehearsal", 900_000, None, false),
+            ("idle since a loss", 50_000, None, true),
+            ("a migration", 200_000, Some(900_000), true),
+            ("clocks apart", 105_000, None, true),
+        ] {
+            let directory = TempDir::new().unwrap();
+            let earlier = archive_in(&directory);
+            let (later, both) = (earlier.of("shop/orders/2"), earlier.of("shop/orders"));
+            formed_at(10, &earlier).await;
+            earlier.put_log(commands_at(&[20, of_earlier])).await.unwrap();
+            formed_at(100_000, &later).await;
+            if let Some(time) = of_later {
+                later.put_log(commands_at(&[time])).await.unwrap();
+            }
+            for target in [RestoreTarget::Latest, RestoreTarget::Time(105_000), RestoreTarget::Time(1_000_000)] {
+                match folder_taken(&both, &target).await {
+                    Ok(folder) if is_taken => assert_eq!(folder, later.cluster(), "{case}"),
+                    Err(SourceError::Outlived { earlier, later }) if !is_taken => {
                         assert_eq!([earlier, later], ["shop/orders/1", "shop/orders/2"], "{case}");
                     }
                     taken => panic!("{case}: {taken:?}"),

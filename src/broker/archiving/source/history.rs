@@ -1,8 +1,9 @@
-//! Whether an archive goes on with all that an earlier one of the same cluster has.
+//! Whether an archive goes on with all that an earlier one of the same cluster has, and until when it goes.
 
 use ferrymq_archive::{Archive, ArchiveError, Base, LogPart};
+use futures::{StreamExt as _, stream};
 
-use crate::archiving::{read_to_restore, reading::unless_lost};
+use crate::archiving::{base::is_passing, read_to_restore, reading::unless_lost};
 
 /// What tells one history of a shard from another, at an entry.
 #[derive(Clone, Copy)]
@@ -41,15 +42,52 @@ pub(super) async fn goes_on(later: &Archive, earlier: &Archive, group: u32) -> R
     Ok(at_or_behind(later, group, end.index).await?.is_some_and(|mark| mark.may_follow(end)))
 }
 
-/// The last entry of a shard that can be restored, from its log or from a base.
-async fn end_of(archive: &Archive, group: u32) -> Result<Option<Mark>, ArchiveError> {
-    let (mut of_base, mut log_from) = (None, 0);
-    for id in read_to_restore(|| archive.bases(group)).await?.into_iter().rev() {
-        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)? {
-            (of_base, log_from) = (Some(Mark::of_base(&base)), base.log_from);
-            break;
+/// The time of the last command that can be read, in any shard; 0 where there is none.
+pub(super) async fn last_command_at(archive: &Archive) -> Result<u64, ArchiveError> {
+    let groups = unless_lost(read_to_restore(|| archive.groups()).await)?.unwrap_or_default();
+    let asked = stream::iter(groups).map(|group| async move { last_command_of(archive, group).await });
+    let mut answers = std::pin::pin!(asked.buffer_unordered(4));
+    let mut latest = 0;
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(time) => latest = latest.max(time),
+            Err(error) if is_passing(&error) => return Err(error),
+            // An old folder may be in cold storage, and must not be in the way of all that came after it.
+            Err(error) => tracing::warn!(%error, "it is not known until when a shard of an archive goes"),
         }
     }
+    Ok(latest)
+}
+
+/// As [`last_command_at`], of one shard.
+async fn last_command_of(archive: &Archive, group: u32) -> Result<u64, ArchiveError> {
+    let base = last_base(archive, group).await?;
+    let (of_base, log_from) = base.and_then(|base| Some((base.last_command?.1, base.log_from))).unwrap_or_default();
+    // Only commands have a time, and a part may have none, as after an election in an idle shard.
+    for first in read_to_restore(|| archive.log_from(group, log_from)).await?.into_iter().rev() {
+        if let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)?
+            && let Some(entry) = part.entries.iter().rfind(|entry| entry.command.is_some())
+        {
+            return Ok(entry.time.max(of_base));
+        }
+    }
+    Ok(of_base)
+}
+
+/// The last base of a shard that can be read.
+async fn last_base(archive: &Archive, group: u32) -> Result<Option<Base>, ArchiveError> {
+    for id in read_to_restore(|| archive.bases(group)).await?.into_iter().rev() {
+        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)? {
+            return Ok(Some(base));
+        }
+    }
+    Ok(None)
+}
+
+/// The last entry of a shard that can be restored, from its log or from a base.
+async fn end_of(archive: &Archive, group: u32) -> Result<Option<Mark>, ArchiveError> {
+    let base = last_base(archive, group).await?;
+    let (of_base, log_from) = base.map_or((None, 0), |base| (Some(Mark::of_base(&base)), base.log_from));
     for first in read_to_restore(|| archive.log_from(group, log_from)).await?.into_iter().rev() {
         if let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)? {
             let of_log = Mark::of_part(&part, part.next().saturating_sub(1));
@@ -80,6 +118,7 @@ async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Optio
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_archive::Key;
     use tempfile::TempDir;
 
     use super::*;
@@ -103,6 +142,30 @@ mod tests {
             assert_eq!(goes_on(&later, &earlier, 7).await.unwrap(), does, "{name}");
             assert!(goes_on(&later, &earlier, 8).await.unwrap(), "there was nothing of that shard");
         }
+    }
+
+    #[tokio::test]
+    async fn the_last_command_is_found_behind_an_election_and_in_a_base() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        archive.put_log(commands_at(&[10, 20])).await.unwrap();
+        let entries = vec![ferrymq_archive::Entry { term: 2, time: 0, command: None }];
+        archive.put_log(LogPart { group: 7, first: 2, term_before: 1, entries }).await.unwrap();
+        archive.put_base(&base_at(2)).await.unwrap();
+        assert_eq!(last_command_at(&archive).await.unwrap(), 20);
+        archive.put_base(&Base { last_command: Some((8, 90)), ..base_at(9) }).await.unwrap();
+        assert_eq!(last_command_at(&archive).await.unwrap(), 90);
+    }
+
+    #[tokio::test]
+    async fn a_shard_that_may_not_be_read_is_passed_over_for_the_last_command() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        archive.put_log(commands_at(&[10, 20])).await.unwrap();
+        let key = Key::new(b"a key of more than 16 bytes").unwrap();
+        let with_key = Archive::new(archive.destination().clone(), archive.cluster(), Some(key));
+        with_key.put_log(LogPart { group: 8, ..commands_at(&[30]) }).await.unwrap();
+        assert_eq!(last_command_at(&archive).await.unwrap(), 20);
     }
 
     #[tokio::test]
