@@ -120,6 +120,18 @@ pub enum SourceError {
         /// The folder that would be taken.
         later: String,
     },
+    /// Several clusters of one name have a backup of this name.
+    #[error(
+        "there is a backup {name} in each of {}, the newest first; name the folder of the one that is to be restored, as \
+         spec.restoreFrom.cluster of a new MessageQueue or by --cluster",
+        .folders.join(", ")
+    )]
+    SeveralBackups {
+        /// The name of the backups.
+        name: String,
+        /// The folders that have one, the newest first.
+        folders: Vec<String>,
+    },
     /// There is no such backup, or it cannot be read.
     #[error(transparent)]
     Backup(ArchiveError),

@@ -40,6 +40,9 @@ pub(crate) async fn find_in(
         archives.push((record?, archive));
     }
     archives.sort_by_key(|(record, _)| std::cmp::Reverse(record.began_at));
+    if let RestoreTarget::Backup(name) = target {
+        refuse_namesakes(&archives, name).await?;
+    }
     let mut why = SourceError::Nothing(format!("{} of {}", named.cluster(), named.destination().place()));
     for (tried, (record, archive)) in archives.iter().enumerate() {
         let begins_later = matches!(target, RestoreTarget::Time(time) if *time < record.began_at);
@@ -80,6 +83,20 @@ pub(crate) async fn find_in(
     Err(why)
 }
 
+/// Refuses the name of a backup that several folders have: a `Backup` that is applied again with a new cluster is made again.
+async fn refuse_namesakes(archives: &[(ClusterRecord, Archive)], name: &str) -> Result<(), SourceError> {
+    let mut folders = Vec::new();
+    for (_, archive) in archives {
+        if read_to_restore(|| archive.backups()).await?.iter().any(|known| known == name) {
+            folders.push(archive.cluster().to_owned());
+        }
+    }
+    match folders.len() {
+        0 | 1 => Ok(()),
+        _ => Err(SourceError::SeveralBackups { name: name.to_owned(), folders }),
+    }
+}
+
 /// Whether what was found in a folder may lack something that an earlier one has of the same cluster:
 /// docs/decisions/0032-a-restore-does-not-choose-between-histories.md.
 async fn may_lack(
@@ -109,7 +126,7 @@ async fn outlived(earlier: &Archive, (of_later, later): (&ClusterRecord, &Archiv
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Entry, LogPart};
+    use ferrymq_archive::{Backup, Entry, LogPart};
     use tempfile::TempDir;
 
     use super::*;
@@ -254,6 +271,29 @@ mod tests {
                 }
             }
             assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backup_whose_name_several_folders_have_is_read_only_where_its_folder_is_named() {
+        let directory = TempDir::new().unwrap();
+        let earlier = archive_in(&directory);
+        let (later, both) = (earlier.of("shop/orders/2"), earlier.of("shop/orders"));
+        formed_at(10, &earlier).await;
+        formed_at(1000, &later).await;
+        for (archive, name) in [(&earlier, "twice"), (&later, "twice"), (&earlier, "old"), (&later, "new")] {
+            let (name, cluster_id, version) = (name.to_owned(), archive.cluster().to_owned(), String::new());
+            let shards = Vec::new();
+            let backup =
+                Backup { name, made_for: None, cluster_id, version, began_at: 0, ended_at: 0, shards, bytes: 0 };
+            archive.put_backup(&backup).await.unwrap();
+        }
+        let error = folder_taken(&both, &RestoreTarget::Backup("twice".to_owned())).await.unwrap_err();
+        assert!(error.to_string().contains("shop/orders/2, shop/orders/1"), "{error}");
+        // That these have no shards is seen only once they are read.
+        for (archive, name) in [(&earlier, "twice"), (&later, "twice"), (&both, "old"), (&both, "new")] {
+            let error = folder_taken(archive, &RestoreTarget::Backup(name.to_owned())).await.unwrap_err();
+            assert!(matches!(error, SourceError::NoCatalogue(_)), "{name}: {error}");
         }
     }
 
