@@ -128,7 +128,7 @@ pub async fn run<L: Launch>(
             token_file: token_file.clone(),
             listeners: listeners.collect(),
             internal_tls: None,
-            memory_high_water_bytes: Some(cluster.memory_high_water.unwrap_or(MEMORY)),
+            memory_high_water_bytes: Some(high_water(cluster.memory_high_water, brokers)),
             archive: None,
             restore_from: None,
         };
@@ -316,6 +316,11 @@ impl Screen {
     }
 }
 
+/// Memory beyond which publishers wait. The file says it of one broker, but each of them measures the process, with all in it.
+fn high_water(of_one: Option<u64>, brokers: u32) -> u64 {
+    of_one.map_or(MEMORY, |bytes| bytes.saturating_mul(u64::from(brokers)))
+}
+
 fn configuration_file(cluster: &str, ordinal: u32) -> String {
     format!("{cluster}-{ordinal}.json")
 }
@@ -336,5 +341,18 @@ fn line(configuration: &Configuration, ordinal: u32) -> BrokerLine {
 fn say(out: &mut (dyn Write + Send), text: &str) {
     if out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_err() {
         tracing::debug!("nobody reads what dev says any more");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_process_may_take_the_memory_of_all_its_brokers() {
+        assert_eq!(high_water(Some(128 << 20), 1), 128 << 20);
+        assert_eq!(high_water(Some(128 << 20), 3), 384 << 20);
+        assert_eq!(high_water(Some(u64::MAX), 3), u64::MAX);
+        assert_eq!(high_water(None, 3), MEMORY);
     }
 }
