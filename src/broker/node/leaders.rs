@@ -272,13 +272,20 @@ impl Inner {
     /// Sends again what leaders have not answered for too long. What goes to other nodes may all be on its way over one link.
     pub(super) fn nudge_leaders(&self) {
         let is_led_here = |outbox: &Arc<Outbox>| self.leaders.of(outbox.shard()) == Some(self.id());
-        let (here, elsewhere): (Vec<_>, Vec<_>) = self.all_outboxes().into_iter().partition(is_led_here);
+        let (here, elsewhere): (Vec<_>, Vec<_>) = self.outboxes_within_reach().into_iter().partition(is_led_here);
         let under_way = elsewhere.iter().map(|outbox| outbox.under_way()).sum();
         here.iter().for_each(|outbox| outbox.nudge(self, 0, |_| false));
         for outbox in elsewhere {
             let link = self.leaders.of(outbox.shard()).and_then(|leader| self.links.peer(leader));
             outbox.nudge(self, under_way, |sent| link.as_ref().is_some_and(|link| link.holds_up(sent)));
         }
+    }
+
+    /// The outboxes whose leaders are reached. Nothing of the others is on a link: it is sent when they get a leader, or a link.
+    fn outboxes_within_reach(&self) -> Vec<Arc<Outbox>> {
+        let mut outboxes = self.all_outboxes();
+        outboxes.retain(|outbox| self.leaders.of(outbox.shard()).is_some_and(|leader| self.reaches(leader)));
+        outboxes
     }
 
     /// Whether what is sent to a node can come there.
@@ -497,6 +504,21 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::fixture::{node, open_lanes, until};
+
+    #[tokio::test]
+    async fn what_waits_for_a_leader_out_of_reach_is_not_on_its_way() {
+        let node = node().await;
+        let _listening = open_lanes(&node, |_| true).await;
+        until(|| node.reaches(2)).await;
+        node.leaders.learn(1, 1, 2);
+        node.leaders.learn(2, 1, 3);
+        for shard in 1..=3 {
+            node.put(shard, None, |commands| commands.create(QueueId::MIN));
+        }
+        let shards: Vec<_> = node.outboxes_within_reach().iter().map(|outbox| outbox.shard()).collect();
+        assert_eq!(shards, [1]);
+    }
 
     #[test]
     fn a_node_hears_of_a_question_only_when_it_is_noted_what_it_is_about() {
