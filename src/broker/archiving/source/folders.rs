@@ -224,19 +224,14 @@ mod tests {
                 formed_at(5, archive).await;
                 archive.put_log(commands_at(&times)).await.unwrap();
             }
-            for target in [RestoreTarget::Latest, RestoreTarget::Time(2000)] {
-                match folder_taken(&both, &target).await {
-                    Ok(folder) if is_taken => assert_eq!(folder, later.cluster(), "{case}"),
-                    Err(SourceError::TwoHistories { earlier, later }) if !is_taken => {
-                        assert_eq!([earlier, later], ["shop/orders/1", "shop/orders/2"], "{case}");
-                    }
-                    taken => panic!("{case}: {taken:?}"),
-                }
-                for named in [&earlier, &later] {
-                    assert_eq!(folder_taken(named, &target).await.unwrap(), named.cluster(), "{case}");
-                }
-            }
-            assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
+            let refusal = (!is_taken).then_some(|earlier, later| SourceError::TwoHistories { earlier, later });
+            assert_choice(
+                case,
+                [&earlier, &later, &both],
+                &[RestoreTarget::Latest, RestoreTarget::Time(2000)],
+                refusal,
+            )
+            .await;
         }
     }
 
@@ -258,19 +253,14 @@ mod tests {
             if let Some(time) = of_later {
                 later.put_log(commands_at(&[time])).await.unwrap();
             }
-            for target in [RestoreTarget::Latest, RestoreTarget::Time(105_000), RestoreTarget::Time(1_000_000)] {
-                match folder_taken(&both, &target).await {
-                    Ok(folder) if is_taken => assert_eq!(folder, later.cluster(), "{case}"),
-                    Err(SourceError::Outlived { earlier, later }) if !is_taken => {
-                        assert_eq!([earlier, later], ["shop/orders/1", "shop/orders/2"], "{case}");
-                    }
-                    taken => panic!("{case}: {taken:?}"),
-                }
-                for named in [&earlier, &later] {
-                    assert_eq!(folder_taken(named, &target).await.unwrap(), named.cluster(), "{case}");
-                }
-            }
-            assert_eq!(folder_taken(&both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
+            let refusal = (!is_taken).then_some(|earlier, later| SourceError::Outlived { earlier, later });
+            assert_choice(
+                case,
+                [&earlier, &later, &both],
+                &[RestoreTarget::Latest, RestoreTarget::Time(105_000), RestoreTarget::Time(1_000_000)],
+                refusal,
+            )
+            .await;
         }
     }
 
@@ -295,6 +285,26 @@ mod tests {
             let error = folder_taken(archive, &RestoreTarget::Backup(name.to_owned())).await.unwrap_err();
             assert!(matches!(error, SourceError::NoCatalogue(_)), "{name}: {error}");
         }
+    }
+
+    /// By name the later folder is taken, or that is refused so. One that is named is taken, and the earlier one for an early time.
+    async fn assert_choice(
+        case: &str,
+        [earlier, later, both]: [&Archive; 3],
+        targets: &[RestoreTarget],
+        refusal: Option<impl FnOnce(String, String) -> SourceError>,
+    ) {
+        let expected = match refusal {
+            Some(refusal) => Err(refusal("shop/orders/1".to_owned(), "shop/orders/2".to_owned()).to_string()),
+            None => Ok(later.cluster().to_owned()),
+        };
+        for target in targets {
+            assert_eq!(folder_taken(both, target).await.map_err(|error| error.to_string()), expected, "{case}");
+            for named in [earlier, later] {
+                assert_eq!(folder_taken(named, target).await.unwrap(), named.cluster(), "{case}");
+            }
+        }
+        assert_eq!(folder_taken(both, &RestoreTarget::Time(500)).await.unwrap(), earlier.cluster(), "{case}");
     }
 
     /// Also where what is lost may be left out.
