@@ -7,7 +7,10 @@
 mod consumers;
 mod returned;
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use bytes::Bytes;
 
@@ -49,6 +52,10 @@ pub struct Handout {
     consumers: BTreeMap<ConsumerKey, Attached>,
     /// Consumers that have room: by priority, the highest first; among equals, whoever was served longest ago first.
     with_room: BTreeMap<(Reverse<i32>, u64), ConsumerKey>,
+    /// Consumers that rest, as they gave back all that they got.
+    resting: BTreeSet<ConsumerKey>,
+    /// A message has left the queue since messages were handed out last.
+    has_moved: bool,
     /// The last turn that was given to a consumer.
     turn: u64,
 }
@@ -71,6 +78,10 @@ impl Handout {
         mut at_hand: impl FnMut(Place) -> Option<Bytes>,
         out: &mut Vec<HandedOut>,
     ) -> Option<Wanted> {
+        // Else what nobody can take would go from one who rests to the next, until those that work rest as well.
+        if std::mem::take(&mut self.has_moved) {
+            self.wake();
+        }
         while let Some(to) = self.with_room.first_key_value().map(|(_, key)| *key) {
             let (number, place) = self.next_ready(queue)?;
             let holding = queue.holding(number)?;
@@ -156,7 +167,8 @@ impl Handout {
 
     /// A message has left the queue.
     pub fn removed(&mut self, message: u64) {
-        self.let_go(message);
+        self.has_moved = true;
+        self.let_go(message, true);
         self.returned.remove(message);
     }
 
@@ -171,12 +183,10 @@ impl Handout {
     /// since. Gives whether it is ready.
     pub fn returned(&mut self, holding: Holding, node: u64) -> bool {
         let message = holding.message;
-        let holder = self.holdings.holder(message);
-        // The answer to a get may come to a node after it has claimed the message as it got it earlier.
-        if !holder.is_some_and(|holder| holder.key.node == node && holder.returns <= holding.returns) {
+        if self.who_returns(holding, node).is_none() {
             return false;
         }
-        self.let_go(message);
+        self.let_go(message, false);
         if message < self.cursor {
             self.returned.insert(message);
         }
@@ -227,13 +237,20 @@ impl Handout {
             self.cursor += 1;
         }
         self.holdings.put(holding, key);
-        self.count_held(key);
+        self.count_held(key, false);
+    }
+
+    /// Who holds a message that a node returns; nobody where it was handed out since.
+    fn who_returns(&self, holding: Holding, node: u64) -> Option<ConsumerKey> {
+        let holder = self.holdings.holder(holding.message)?;
+        // The answer to a get may come to a node after it has claimed the message as it got it earlier.
+        (holder.key.node == node && holder.returns <= holding.returns).then_some(holder.key)
     }
 
     /// Nobody holds a message any more.
-    fn let_go(&mut self, message: u64) {
+    fn let_go(&mut self, message: u64, is_settled: bool) {
         if let Some(holder) = self.holdings.remove(message) {
-            self.count_held(holder.key);
+            self.count_held(holder.key, is_settled);
         }
     }
 

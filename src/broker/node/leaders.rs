@@ -360,6 +360,12 @@ impl Inner {
         disk.or_else(|| self.is_over_high_water().then_some(Shortage::Memory))
     }
 
+    /// Whether this node is short of disk, or another one within reach.
+    pub(super) fn is_any_disk_short(&self) -> bool {
+        let counts = |node: NodeId, shortage: Shortage| shortage == Shortage::Disk && self.is_within_reach(node);
+        self.store.is_short_of_space() || self.leaders.any_alarm(counts).is_some()
+    }
+
     fn is_over_high_water(&self) -> bool {
         let limit = self.settings.memory_high_water;
         // Goes off only when well below, so that it does not flap. That another node is short makes this one no shorter.

@@ -27,7 +27,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
 /// made anew.
 const SHORTEN: Duration = Duration::from_secs(1);
-/// The room for what was held once is let go of this often.
+/// The room for what was held once is let go of this often, and leaders hear whether a disk is short.
 const SHRINK: Duration = Duration::from_secs(1);
 
 /// The nodes that there are, and the shards.
@@ -235,14 +235,16 @@ impl Inner {
     }
 
     /// Lets go of the room for what was held once, until the node stops. Not as it is settled: the tables of a busy consumer
-    /// would shrink and grow with every batch.
+    /// would shrink and grow with every batch. In the same turn, leaders pace the consumers that would fill a disk.
     pub(super) async fn keep_tables_small(self: Arc<Self>) {
         let mut turns = interval(SHRINK);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.is_stopping() {
             turns.tick().await;
+            let is_short = self.is_any_disk_short();
             for (_, replica) in self.all_replicas() {
                 replica.group.machine().shrink();
+                replica.group.machine().pace(is_short);
             }
             self.consumers().shrink();
             self.forget_source_if_formed();

@@ -19,6 +19,8 @@ const READ_AHEAD_ENTRIES: usize = 16;
 /// Looks for deserted queues that are put off on end, at most. A hand-over takes two, but there may be no mirror to take the shard,
 /// and clients wait for as long as it is open whether a queue goes.
 const LOOKS_PUT_OFF: u32 = 6;
+/// Looks at the disks, a second apart, after which consumers that rest are tried again.
+pub(super) const LOOKS_OF_REST: u32 = 30;
 
 /// What a leader knows.
 pub(super) struct Lead {
@@ -39,6 +41,8 @@ pub(super) struct Lead {
     pub(super) has_begun: bool,
     /// No majority has answered for a while, and another one may lead: nothing is handed out.
     pub(super) is_paused: bool,
+    /// While a disk is short of space: how often that was seen since consumers that rest were tried last.
+    looks_short: Option<u32>,
     /// Nodes whose consumers are attached, or hold something.
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) bodies: Bodies,
@@ -70,6 +74,7 @@ impl Lead {
             looks_put_off: 0,
             has_begun: false,
             is_paused: false,
+            looks_short: None,
             nodes: BTreeSet::new(),
             bodies: Bodies::default(),
             doubts: BTreeMap::new(),
@@ -173,6 +178,11 @@ impl Lead {
                     queue
                 }
                 Effect::Returned { queue, holding, node } => {
+                    if self.looks_short.is_some()
+                        && let Some(handout) = self.handouts.get_mut(&queue)
+                    {
+                        handout.count_return(holding, node);
+                    }
                     let let_go = self.let_go(queue, |handout| handout.returned(holding, node)).unwrap_or(false);
                     // Somebody else holds it by now.
                     if !let_go {
@@ -237,6 +247,16 @@ impl Lead {
                 handout.shrink();
             }
         }
+    }
+
+    /// Notes whether a disk is short of space; gives the queues of which a consumer has rested until now.
+    pub(super) fn pace(&mut self, is_short: bool) -> Vec<QueueId> {
+        let before = self.looks_short;
+        self.looks_short = is_short.then(|| before.map_or(0, |looks| (looks + 1) % LOOKS_OF_REST));
+        if before.is_none() || self.looks_short.is_some_and(|looks| looks > 0) {
+            return Vec::new();
+        }
+        self.handouts.iter_mut().filter_map(|(id, handout)| handout.wake().then_some(*id)).collect()
     }
 
     /// A node is to tell anew what its consumers hold: what was sent to it until now may not have come.

@@ -255,6 +255,15 @@ impl ShardState {
         }
     }
 
+    /// Whether a disk is short of space; told once a second. So long, consumers that give back all they get are served only now
+    /// and then: each return is written and frees nothing, and they would use up the room that is kept for settling.
+    pub(crate) fn pace(&mut self, is_short: bool) {
+        let Some(lead) = self.lead.as_mut() else { return };
+        for queue in lead.pace(is_short) {
+            self.hand_out(queue);
+        }
+    }
+
     fn give_room(&mut self, queue: u64, give: impl FnOnce(&mut Handout)) {
         let Some(lead) = self.lead.as_mut() else { return };
         let Some(id) = QueueId::new(queue) else { return };

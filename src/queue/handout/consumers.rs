@@ -3,7 +3,10 @@
 use std::cmp::Reverse;
 
 use super::Handout;
-use crate::{ConsumerKey, UnderWay, Window};
+use crate::{ConsumerKey, Holding, UnderWay, Window};
+
+/// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
+const SPARE_RETURNS: u32 = 16;
 
 /// A consumer, and how much more it may get.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +28,12 @@ pub(super) struct Attached {
     consumer: Consumer,
     /// As many messages as the holdings have for it.
     held: u32,
+    /// The most that it has held since it settled something. Its prefetch does not tell: it may have none, or be paused.
+    most_held: u32,
+    /// Its returns that were counted since then.
+    returns: u32,
+    /// It is handed nothing until it is woken.
+    is_resting: bool,
     pub(super) under_way: UnderWay,
     /// Who has a lower one was served longer ago, or waits for longer.
     pub(super) turn: u64,
@@ -37,7 +46,8 @@ impl Attached {
     }
 
     fn has_room(&self) -> bool {
-        self.under_way.leaves_room_in(self.consumer.window)
+        !self.is_resting
+            && self.under_way.leaves_room_in(self.consumer.window)
             && self.consumer.prefetch.is_none_or(|prefetch| self.held < u32::from(prefetch))
     }
 }
@@ -57,7 +67,8 @@ impl Handout {
         }
         self.detach(key);
         self.turn += 1;
-        let attached = Attached { held: self.holdings.count(key), consumer, under_way, turn: self.turn };
+        let (held, turn) = (self.holdings.count(key), self.turn);
+        let attached = Attached { consumer, held, most_held: held, returns: 0, is_resting: false, under_way, turn };
         if attached.has_room() {
             self.with_room.insert(attached.place(), key);
         }
@@ -69,6 +80,7 @@ impl Handout {
     pub fn detach(&mut self, key: ConsumerKey) -> bool {
         let Some(attached) = self.consumers.remove(&key) else { return false };
         self.with_room.remove(&attached.place());
+        self.resting.remove(&key);
         true
     }
 
@@ -82,6 +94,29 @@ impl Handout {
     /// A consumer may hold so many from now on; no limit where there is none.
     pub fn limit(&mut self, key: ConsumerKey, prefetch: Option<u16>) {
         self.change(key, |found| found.consumer.prefetch = prefetch);
+    }
+
+    /// Counts a return against who holds the message, before [`Handout::returned`]. A consumer that gives back all it gets
+    /// comes to rest by that, until any message of the queue is settled or it is woken. The message is ready for others as ever.
+    pub fn count_return(&mut self, holding: Holding, node: u64) {
+        let Some(key) = self.who_returns(holding, node) else { return };
+        let Some(attached) = self.consumers.get_mut(&key) else { return };
+        attached.returns = attached.returns.saturating_add(1);
+        if attached.returns >= attached.most_held.saturating_add(SPARE_RETURNS) {
+            self.change(key, |found| found.is_resting = true);
+            self.resting.insert(key);
+        }
+    }
+
+    /// Consumers that rest have room again, until their next return is counted. Gives whether any rested.
+    ///
+    /// It is all the room of all of them: what they cannot take is handed out first, and may fill any less.
+    pub fn wake(&mut self) -> bool {
+        let resting = std::mem::take(&mut self.resting);
+        for key in &resting {
+            self.change(*key, |found| found.is_resting = false);
+        }
+        !resting.is_empty()
     }
 
     /// Consumers that are attached.
@@ -112,8 +147,14 @@ impl Handout {
         }
     }
 
-    pub(super) fn count_held(&mut self, key: ConsumerKey) {
+    pub(super) fn count_held(&mut self, key: ConsumerKey, has_settled: bool) {
         let held = self.holdings.count(key);
-        self.change(key, |found| found.held = held);
+        self.change(key, |found| {
+            found.held = held;
+            if has_settled {
+                (found.most_held, found.returns) = (0, 0);
+            }
+            found.most_held = found.most_held.max(held);
+        });
     }
 }

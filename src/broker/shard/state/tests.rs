@@ -3,6 +3,7 @@
 mod backlog;
 mod cut_off;
 mod lost_answers;
+mod pacing;
 
 use std::sync::{OnceLock, Weak};
 
