@@ -78,7 +78,10 @@ async fn what_is_refused_is_said_and_tried_again_seldom_until_it_is_taken() {
             let (why, held, sentence) = says(&server, kind);
             assert_eq!((why.as_str(), held.as_str()), (reason.as_str(), "True"), "{sentence}");
             assert!(sentence.contains("ServiceAccount orders") && sentence.contains(message), "{sentence}");
-            let calls = server.calls();
+            // The budget is tried beside it, and as seldom.
+            let of_budget = server.writes_of("poddisruptionbudgets");
+            assert!(of_budget < 100, "{code}: {of_budget} writes of the budget in an hour");
+            let calls = server.calls() - of_budget;
             assert!(calls < CALLS_AN_HOUR, "{code}: {calls} calls in an hour");
             assert!(server.events() <= 2, "{code}: {} events", server.events());
 
@@ -249,6 +252,24 @@ async fn no_listener_is_exposed_while_the_policy_that_says_who_may_come_is_refus
         assert_eq!(exposed(), Some(json!("NodePort")));
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_disruption_budget_is_kept_up_to_date_while_what_pods_need_is_refused() {
+    for refused in ["serviceaccounts/orders", "/secrets", "configmaps/orders-config"] {
+        let server = ApiServer::new(Weather::RefusesOne(refused, refusal(422, "it cannot be")));
+        under(&server, async {
+            let path = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/orders";
+            sleep(MINUTE).await;
+            let mut budget = server.object(path).expect("any number of brokers is evicted at once");
+            budget["spec"]["maxUnavailable"] = json!(2);
+            server.keep(path, budget);
+            sleep(2 * MINUTE).await;
+            assert_eq!(server.object(path).unwrap()["spec"]["maxUnavailable"], 1, "{refused}");
+            assert_eq!(says(&server, ConditionType::Stalled).0, Reason::Refused.as_str(), "{refused}");
+        })
+        .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,6 +57,12 @@ pub(crate) fn objects(
     let led_to = &plan.as_led_to(cluster);
     let authorities = client_authorities(cluster, plan, observed, made);
     let mut objects = vec![
+        // First: the writing ends at what pods need and is refused, and machines are drained all the same.
+        Object::new(
+            Kind::PodDisruptionBudget,
+            names::pod_disruption_budget(name),
+            &pod_disruption_budget::pod_disruption_budget(cluster, observed),
+        )?,
         Object::new(Kind::ServiceAccount, names::service_account(name), &service_account::service_account(cluster))?,
         Object::new(
             Kind::Secret,
@@ -93,14 +99,11 @@ pub(crate) fn objects(
         // Before the Services of exposed listeners, which wait for it.
         objects.insert(before_exposed, Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
     }
-    objects.extend([
-        Object::new(
-            Kind::PodDisruptionBudget,
-            names::pod_disruption_budget(name),
-            &pod_disruption_budget::pod_disruption_budget(cluster, observed),
-        )?,
-        Object::new(Kind::StatefulSet, names::stateful_set(name), &stateful_set::stateful_set(cluster, plan))?,
-    ]);
+    objects.push(Object::new(
+        Kind::StatefulSet,
+        names::stateful_set(name),
+        &stateful_set::stateful_set(cluster, plan),
+    )?);
     // What a StatefulSet says is tried counts as of the recipe in the ConfigMap. So another recipe is recorded only when it says
     // that no more: else, where the writing breaks off between the two, what was given up is waited for, and for ever.
     if trial::is_under_way(observed) && plan.kept.is_none() {
