@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferrymq_admin_api::{NodeStatus, Phase};
+use ferrymq_admin_api::{ClusterStatus, NodeStatus, Phase};
 use ferrymq_api::{Cluster, FormationRecord, MemberRecord, MessageQueue, to_the_second};
 use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 use kube::ResourceExt;
@@ -189,9 +189,9 @@ pub(super) fn unchanged_members<'a>(
 /// What to do where some brokers have their data still, and are no majority any more without those that lost theirs: none can
 /// be taken in then, and only a person decides that what is left is enough.
 pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String> {
-    let members: BTreeSet<u32> = match &observed.view {
-        Some(view) => view.nodes.iter().map(|node| node.ordinal).collect(),
-        None => (0..cluster.replicas).collect(),
+    let (members, others) = match &observed.view {
+        Some(view) => by_vote(view),
+        None => ((0..cluster.replicas).collect(), BTreeSet::new()),
     };
     let is_lost = |ordinal: &u32| {
         observed.lost_volumes.contains_key(ordinal)
@@ -203,17 +203,31 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
         return None;
     }
     let has_data = |ordinal: &&u32| observed.node(**ordinal).is_some_and(|node| node.cluster_id.is_some());
-    let left = names::pod(&cluster.name, *rest.iter().find(has_data)?);
+    let left =
+        names::pod(&cluster.name, *rest.iter().chain(others.iter().filter(|other| !is_lost(other))).find(has_data)?);
     let lost: Vec<String> = lost.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     Some(format!(
-        "what {} had is gone, and without that there is no majority of {} brokers: set replicas to 0, bring all volumes \
-         back, and only then put replicas back (only the original volumes, no snapshots: these can overwrite what {left} \
+        "what {} had is gone, and without that there is no majority of {} brokers that vote: set replicas to 0, bring all \
+         volumes back, and only then put replicas back (only the original volumes, no snapshots: these can overwrite what {left} \
          has); or see what {left} has, \
          and decide whether the cluster goes on with it: kubectl exec {left} --namespace {} -- /ferrymq ctl recover",
         lost.join(", "),
         members.len(),
         cluster.namespace
     ))
+}
+
+/// The brokers that vote in the catalogue, and the others: of a large cluster only some do.
+fn by_vote(view: &ClusterStatus) -> (BTreeSet<u32>, BTreeSet<u32>) {
+    let catalogue = view.shards.iter().find(|shard| shard.id == 0);
+    let (mut voters, mut others) = (BTreeSet::new(), BTreeSet::new());
+    for node in &view.nodes {
+        // Not `voters`: of a leader, these may be nodes that were replaced, and are not listed. Who leaves may vote still.
+        let votes = node.draining || catalogue.is_none_or(|catalogue| catalogue.placed_on.contains(&node.id));
+        let side = if votes { &mut voters } else { &mut others };
+        side.insert(node.ordinal);
+    }
+    (voters, others)
 }
 
 /// A broker is no help towards a majority: it is empty, or has a volume whose node was replaced, or came in and was never filled.
@@ -331,8 +345,10 @@ fn different_clusters(
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::NodeView;
+
     use super::*;
-    use crate::fixture::{cluster, node, resource, view};
+    use crate::fixture::{cluster, node, resource, shard, view};
 
     fn three() -> Cluster {
         cluster("{replicas: 3, storage: {size: 1Gi}}")
@@ -402,6 +418,34 @@ mod tests {
         observed.brokers.insert(2, Ok(node(2, Phase::Unformed, None)));
         observed.brokers.insert(1, Ok(node(1, Phase::Serving, Some("c"))));
         assert_eq!(few_left(&three(), &observed), None, "it takes the others in");
+    }
+
+    #[test]
+    fn of_a_large_cluster_the_volumes_count_whose_brokers_vote_in_the_catalogue() {
+        let told = |lost: std::ops::Range<u32>| {
+            let mut seen = view(vec![shard(0, &[1, 2, 3, 4, 5, 6, 7], &[])]);
+            let first = seen.nodes[0].clone();
+            seen.nodes.extend((3..9).map(|ordinal| NodeView { id: u64::from(ordinal) + 1, ordinal, ..first.clone() }));
+            let mut observed = Observed { view: Some(seen), ..Observed::default() };
+            observed.brokers.extend((0..9).map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Starting, Some("c"))))));
+            observed.brokers.extend(lost.map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Unformed, None)))));
+            few_left(&cluster("{replicas: 9, storage: {size: 1Gi}}"), &observed)
+        };
+        assert!(told(0..4).unwrap().contains("exec orders-4 "));
+        assert!(told(0..7).unwrap().contains("exec orders-7 "), "who does not vote has the catalogue as well");
+        assert_eq!(told(4..9), None, "four of the seven take the others in");
+    }
+
+    #[test]
+    fn who_is_to_take_the_place_of_a_voter_counts_for_it() {
+        let mut seen = view(vec![shard(0, &[1, 2, 3, 6, 7], &[1, 2])]);
+        seen.shards[0].voters = vec![1, 2, 3, 4, 5];
+        let first = seen.nodes[0].clone();
+        seen.nodes.extend([(6, 3), (7, 4)].map(|(id, ordinal)| NodeView { id, ordinal, ..first.clone() }));
+        let mut observed = Observed { view: Some(seen), ..Observed::default() };
+        observed.brokers.extend((0..2).map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Starting, Some("c"))))));
+        observed.brokers.extend((2..5).map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Unformed, None)))));
+        assert!(few_left(&cluster("{replicas: 5, storage: {size: 1Gi}}"), &observed).is_some());
     }
 
     #[test]
