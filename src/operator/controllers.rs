@@ -443,6 +443,10 @@ fn what_others_depend_on(cluster: &Watched<MessageQueue>) -> Option<u64> {
     let ready = status
         .and_then(|status| status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str()));
     let mut hasher = DefaultHasher::new();
+    // The Secrets of users name these, which follow the spec only with the restarts.
+    for endpoint in status.iter().flat_map(|status| &status.endpoints) {
+        (&endpoint.protocol, &endpoint.address).hash(&mut hasher);
+    }
     (
         cluster.meta().uid.as_ref(),
         cluster.meta().generation,
@@ -534,6 +538,18 @@ mod tests {
             what_others_depend_on(&Watched::Readable(Arc::new(cluster)))
         };
         assert_ne!(with(None), with(Some(1)));
+    }
+
+    #[test]
+    fn users_hear_that_clients_are_led_to_another_listener() {
+        let with = |protocol: &str, address: &str| {
+            let mut cluster = resource("{storage: {size: 1Gi}}");
+            let endpoints = serde_json::json!([{"name": "amqp", "protocol": protocol, "address": address}]);
+            cluster.status.get_or_insert_default().endpoints = serde_json::from_value(endpoints).unwrap();
+            what_others_depend_on(&Watched::Readable(Arc::new(cluster)))
+        };
+        assert_ne!(with("amqp", "orders.shop.svc:5672"), with("amqp", "orders.shop.svc:5673"));
+        assert_ne!(with("amqp", "orders.shop.svc:5672"), with("amqps", "orders.shop.svc:5672"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use ferrymq_api::{ConditionType, MessageQueue, Reason};
 use k8s_openapi::ByteString;
+use kube::runtime::watcher;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -14,12 +15,12 @@ use super::{
 };
 use crate::{
     context::Context,
-    fixture::{settings, user_resource},
+    fixture::{resource, settings, user_resource},
     message_queue::{apply, dereference},
     metrics::Stores,
     objects::{Kind, Object},
     user,
-    watched::resources,
+    watched::{Watched, resources},
 };
 
 #[tokio::test(start_paused = true)]
@@ -58,6 +59,32 @@ async fn a_name_that_no_secret_can_have_does_not_ask_for_all_of_them() {
     let cluster: MessageQueue = serde_json::from_value(server.cluster()).unwrap();
     let _ = dereference::read(&cluster, &context).await;
     assert_eq!(server.reads_of("/secrets/"), 0, "for a certificate");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_secret_of_a_user_names_the_listeners_that_clients_are_led_to() {
+    let server = ApiServer::new(Weather::Fine);
+    // The spec has another port, and TLS no more; the restarts wait.
+    let mut cluster = resource("{storage: {size: 1Gi}, listeners: [{name: amqp, protocol: amqp, port: 5673}]}");
+    let endpoints = json!([{"name": "amqp", "protocol": "amqp", "address": "orders.shop.svc:5672"},
+        {"name": "amqps", "protocol": "amqps", "address": "orders.shop.svc:5671"}]);
+    cluster.status.get_or_insert_default().endpoints = serde_json::from_value(endpoints).unwrap();
+    let (clusters, mut writer, _) = resources::<MessageQueue>();
+    writer.apply_watcher_event(&watcher::Event::Apply(Watched::Readable(Arc::new(cluster))));
+    let stores = Stores { clusters, topics: resources().0, users: resources().0, backups: resources().0 };
+    let context = Arc::new(Context::new(server.client(), settings(), stores).0);
+    let bytes = |text: &str| json!(ByteString(text.as_bytes().to_vec()));
+    let of_cluster = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "orders-default-user"},
+        "data": {"ca.crt": bytes("PEM")}});
+    server.keep("/api/v1/namespaces/shop/secrets/orders-default-user", of_cluster);
+
+    let billing = user_resource("{cluster: orders}");
+    server.keep("/apis/ferrymq.io/v1alpha1/namespaces/shop/users/billing", serde_json::to_value(&billing).unwrap());
+    let _ = user::reconcile(Arc::new(billing), context).await;
+    let secret = server.object("secrets/orders-user-billing").unwrap();
+    for (key, text) in [("port", "5672"), ("amqps-port", "5671"), ("ca.crt", "PEM")] {
+        assert_eq!(secret["data"][key], bytes(text), "{key}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,8 @@
 //! Where clients connect, from within the Kubernetes cluster and from outside of it. Pure.
 
-use ferrymq_api::{BrokerEndpoint, Cluster, ConditionType, Endpoint, ExposeType, Exposure, ListenerPort, Reason};
+use ferrymq_api::{
+    BrokerEndpoint, Cluster, ConditionType, Endpoint, ExposeType, Exposure, ListenerPort, MessageQueue, Reason,
+};
 use serde_json::Value;
 
 use crate::{
@@ -33,6 +35,26 @@ pub(crate) fn of(cluster: &Cluster, observed: &Observed, brokers: u32) -> Vec<En
         }
     });
     listeners.collect()
+}
+
+/// A cluster with the names, ports and TLS of the listeners that its status says clients are led to: those of its spec may wait
+/// for restarts. Who may use them, and how from outside, is left out. Where the status names none yet, it is as its spec says.
+pub(crate) fn as_told(mut cluster: Cluster, resource: &MessageQueue) -> Cluster {
+    let listener = |endpoint: &Endpoint| {
+        // Only a check makes one.
+        let mut listener = cluster.listeners.first()?.clone();
+        listener.name.clone_from(&endpoint.name);
+        listener.port = endpoint.address.rsplit_once(':')?.1.parse().ok()?;
+        listener.tls = endpoint.protocol != listener.protocol.as_str();
+        (listener.exposure, listener.from) = (None, Vec::new());
+        Some(listener)
+    };
+    let endpoints = resource.status.iter().flat_map(|status| &status.endpoints);
+    let told: Vec<ListenerPort> = endpoints.filter_map(listener).collect();
+    if !told.is_empty() {
+        cluster.listeners = told;
+    }
+    cluster
 }
 
 /// Host and port from outside: of all brokers, or of one of them.
@@ -114,7 +136,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::cluster;
+    use crate::fixture::{cluster, resource};
 
     fn exposed(expose: &str) -> Cluster {
         cluster(&format!(
@@ -157,6 +179,15 @@ mod tests {
         assert_eq!(external(&exposed("{type: NodePort}"), &observed).as_deref(), Some("[fd00::7]:30123"));
         let named = exposed("{type: NodePort, host: mq.a.example}");
         assert_eq!(external(&named, &observed).as_deref(), Some("mq.a.example:30123"));
+    }
+
+    #[test]
+    fn the_listeners_that_are_led_to_are_read_back_from_the_status() {
+        let spec = "{storage: {size: 1Gi}, listeners: [{name: other, protocol: amqp, port: 5673}]}";
+        let (led_to, mut resource) = (cluster("{storage: {size: 1Gi}, tls: {}}"), resource(spec));
+        assert_eq!(as_told(cluster(spec), &resource), cluster(spec));
+        resource.status.get_or_insert_default().endpoints = of(&led_to, &Observed::default(), 3);
+        assert_eq!(as_told(cluster(spec), &resource).listeners, led_to.listeners);
     }
 
     #[test]

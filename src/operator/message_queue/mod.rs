@@ -12,7 +12,7 @@ pub(crate) mod certificates;
 pub(crate) mod connections;
 pub(crate) mod dereference;
 mod drills;
-mod endpoints;
+pub(crate) mod endpoints;
 mod event_reads;
 mod eviction;
 pub(crate) mod forming;

@@ -10,7 +10,7 @@ use crate::{
     context::Context,
     error::{ReconcileError, chain},
     links::{LinkError, secret_text},
-    message_queue::build::AUTHORITIES_KEY,
+    message_queue::{build::AUTHORITIES_KEY, endpoints},
     names::{self, USER_PASSWORD_LABEL},
     own_brokers::recorded_id,
     siblings,
@@ -25,7 +25,7 @@ const MOST_BYTES: usize = 255;
 pub(crate) struct Observed {
     /// Its cluster.
     pub(crate) cluster: ClusterState,
-    /// Its cluster as it was checked, where it is there and can be.
+    /// Its cluster as it was checked, where it is there and can be, with the listeners that clients are led to.
     pub(crate) checked: Option<Cluster>,
     /// The whole namespace goes.
     pub(crate) namespace_going: bool,
@@ -110,7 +110,7 @@ async fn within(
     user: &CheckedUser,
     context: &Context,
 ) -> Result<Observed, ReconcileError> {
-    let checked = resource.and_then(|resource| Cluster::check(resource).ok());
+    let checked = resource.and_then(|resource| Some(endpoints::as_told(Cluster::check(resource).ok()?, resource)));
     let (older, living) = others(user, context);
     let mut observed = Observed { cluster, checked, older, living, ..Observed::default() };
     if matches!(observed.cluster, ClusterState::Formed(_)) {
