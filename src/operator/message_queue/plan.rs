@@ -152,8 +152,11 @@ pub(crate) fn next(
     let formed = recorded.is_some_and(|recorded| recorded.complete);
     // One time for what is held and for what is said of it.
     let clock = SystemTime::now();
-    let loses_certificate =
-        formed && before.as_ref().is_some_and(|it| certificates::would_be_lost(cluster, observed, &it.template, clock));
+    let certificates = certificates::next(cluster, observed, clock);
+    let loses_certificate = formed
+        && before
+            .as_ref()
+            .is_some_and(|it| certificates::would_be_lost(cluster, observed, &certificates, &it.template, clock));
     let restored = resource.status.as_ref().and_then(|status| status.restored.as_ref());
     let was_restoring = restored.is_some_and(|restored| restored.shards_left.is_some());
     let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, was_restoring, now };
@@ -194,7 +197,7 @@ pub(crate) fn next(
         overdue,
         forming,
         restart,
-        certificates: certificates::next(cluster, observed, clock),
+        certificates,
         operator_namespace: settings.lease.as_ref().map(|lease| lease.namespace.clone()),
         lost_volume: machines::lost_volume(cluster, observed, now),
     }

@@ -98,6 +98,7 @@ pub(crate) fn next(cluster: &Cluster, observed: &Observed, now: SystemTime) -> C
 pub(crate) fn would_be_lost(
     cluster: &Cluster,
     observed: &Observed,
+    certificates: &Certificates,
     decided: &PodTemplateSpec,
     now: SystemTime,
 ) -> bool {
@@ -106,7 +107,8 @@ pub(crate) fn would_be_lost(
     let is_another_shown = pods.flat_map(|pod| pod.volumes.iter().flatten()).any(|volume| {
         volume.name == names::CLIENT_TLS_VOLUME && volume.secret.as_ref().is_some_and(|it| it.secret_name != asked)
     });
-    is_another_shown && judge::is_given_unusable(cluster, observed, now)
+    let is_withheld = certificates.clients.is_none() && wanted_clients(cluster).is_some();
+    is_another_shown && (is_withheld || judge::is_given_unusable(cluster, observed, now))
 }
 
 /// Whether a Secret holds an authority that the operator made for the listeners of a cluster. One that was put back from a copy

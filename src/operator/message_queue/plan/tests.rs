@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod restores;
+mod taken_names;
 mod trials;
 mod unplaced;
 
