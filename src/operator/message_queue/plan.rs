@@ -153,13 +153,13 @@ pub(crate) fn next(
     // One time for what is held and for what is said of it.
     let clock = SystemTime::now();
     let certificates = certificates::next(cluster, observed, clock);
-    let loses_certificate = formed
+    let awaits_certificate = formed
         && before
             .as_ref()
-            .is_some_and(|it| certificates::would_be_lost(cluster, observed, &certificates, &it.template, clock));
+            .is_some_and(|it| certificates::holds_restarts(cluster, observed, &certificates, &it.template, clock));
     let restored = resource.status.as_ref().and_then(|status| status.restored.as_ref());
     let was_restoring = restored.is_some_and(|restored| restored.shards_left.is_some());
-    let asked = Asked { brought: &settings.broker_image, approved, overdue, loses_certificate, was_restoring, now };
+    let asked = Asked { brought: &settings.broker_image, approved, overdue, awaits_certificate, was_restoring, now };
     let Pods { image, kept, update } = pods(cluster, observed, before.clone(), asked);
     let gate = update.as_ref().map_or(Gate::Open, |update| update.gate);
     let restart = match restart::decide(cluster, observed, gate, now) {
@@ -222,8 +222,9 @@ struct Asked<'a> {
     approved: Option<&'a str>,
     /// Brokers were away for longer than a restart takes.
     overdue: bool,
-    /// Brokers have a certificate for clients, and the one that the spec asks for in its place cannot be used.
-    loses_certificate: bool,
+    /// Brokers have a certificate for clients, and the one that the spec asks for in its place cannot be used; or they
+    /// would get somebody else's.
+    awaits_certificate: bool,
     /// The status says that shards are left to restore. Admission lets `restoreFrom` be put back just as long, which ends the wait.
     was_restoring: bool,
     now: Timestamp,
@@ -231,7 +232,7 @@ struct Asked<'a> {
 
 /// What pods are to be made of, and the restarts that are to come.
 fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: Asked<'_>) -> Pods {
-    let Asked { brought, approved, overdue, loses_certificate, was_restoring, now } = asked;
+    let Asked { brought, approved, overdue, awaits_certificate, was_restoring, now } = asked;
     let asked = cluster.pods.image.as_deref();
     let Some(before) = before else {
         return Pods { image: asked.unwrap_or(brought).to_owned(), kept: None, update: None };
@@ -263,7 +264,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         let update = if !outdated.is_empty() {
             let gate = if !is_recorded {
                 Gate::Record
-            } else if loses_certificate {
+            } else if awaits_certificate {
                 Gate::Certificate
             } else {
                 gate(cluster, begun, approved, now)
@@ -280,7 +281,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
     let gate = match restores(cluster, observed, &before, was_restoring) {
         _ if !is_recorded => Gate::Record,
         Some(true) => Gate::Restore,
-        _ if loses_certificate => Gate::Certificate,
+        _ if awaits_certificate => Gate::Certificate,
         // What cannot start is not kept until a window opens.
         _ if fails => Gate::Open,
         Some(false) => Gate::Restore,

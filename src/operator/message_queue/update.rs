@@ -34,7 +34,7 @@ pub(crate) enum Gate {
     Window(Option<Timestamp>),
     /// When all is there that the cluster begins with: brokers know from where, and the spec does not say it any more.
     Restore,
-    /// When the certificate can be used that the spec asks for: brokers have another one, and would start without any.
+    /// When the certificate can be used that the spec asks for: brokers would lose theirs, or get somebody else's.
     Certificate,
     /// When the ConfigMap is the cluster's own again: what is decided could not be recorded there.
     Record,

@@ -153,7 +153,7 @@ fn certificates(cluster: &Cluster, made: &Made) -> Result<Vec<Object>, Reconcile
 }
 
 /// Whom clients are to trust: PEM; none where nobody says so. While brokers take their certificate from another Secret than the
-/// spec says, or its authority is withheld, also those whom they were told to trust so far.
+/// spec says, or one of its own Secrets is in the way, also those whom they were told to trust so far.
 fn client_authorities(cluster: &Cluster, plan: &Plan, observed: &Observed, made: &Made) -> Option<String> {
     let asked = client_secret(cluster);
     let kept = plan.kept.as_ref().and_then(|kept| kept.template.spec.as_ref());

@@ -6,7 +6,7 @@ use ferrymq_api::{CertificateSource, Cluster, Reason};
 use ferrymq_tls::{CA_FILE, CERTIFICATE_FILE, Files, Identity, IdentityError, KEY_FILE};
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Decision, client_secret, cluster_names, data, wanted_clients};
+use super::{Decision, client_secret, cluster_names, data, is_foreign, wanted_clients};
 use crate::{message_queue::dereference::Observed, names, objects::Kind};
 
 /// What the condition says.
@@ -46,6 +46,9 @@ pub(super) fn judge(
     }
     if internal.is_none() {
         return withheld(&names::internal_authority(&cluster.name));
+    }
+    if is_foreign(cluster, observed, now) {
+        return withheld(&names::client_certificate(&cluster.name));
     }
     if clients.is_none() && wanted_clients(cluster).is_some() {
         return withheld(&names::client_authority(&cluster.name));

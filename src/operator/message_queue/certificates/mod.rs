@@ -19,7 +19,8 @@
 //! has read its files meets one that has not, and both take each other's certificate.
 //!
 //! A Secret that the cluster does not control is never written. So nothing is made of a pair whose authority would have to be
-//! made in such a Secret, and nothing for clients of an authority that is somebody else's.
+//! made in such a Secret, and nothing for clients of an authority that is somebody else's, or while somebody else's certificate
+//! has the name of theirs and no broker has it yet.
 
 mod decide;
 mod judge;
@@ -43,7 +44,7 @@ use crate::{message_queue::dereference::Observed, names, objects::controller};
 pub(crate) struct Certificates {
     /// Of what brokers say among themselves, unless its authority is withheld.
     pub(crate) internal: Option<Decision>,
-    /// Of listeners, where the operator makes it and its authority is not withheld.
+    /// Of listeners, where the operator makes it and neither of its Secrets is in the way.
     pub(crate) clients: Option<Decision>,
     /// What the condition says.
     pub(crate) judged: Judged,
@@ -75,14 +76,14 @@ impl Certificates {
 
 pub(crate) fn next(cluster: &Cluster, observed: &Observed, now: SystemTime) -> Certificates {
     let internal = decide::decide(&internal_there(cluster, observed), &wanted_internal(cluster), now);
-    let withheld =
-        |name: String| observed.secret(&name).filter(|it| controller(it).is_none_or(|owner| owner.uid != cluster.uid));
+    let withheld = |name: String| not_controlled(cluster, observed, &name);
     let internal = Some(internal)
         .filter(|it| it.authority == Next::Keep || withheld(names::internal_authority(&cluster.name)).is_none());
     let for_clients = |wanted: Wanted| decide::decide(&clients_there(cluster, observed), &wanted, now);
     // What is about to be replaced is written only where it is due, and clients get no other authority for it.
     let is_due = |decision: &Decision| decision.authority == Next::Keep && decision.makes();
     let clients = match wanted_clients(cluster) {
+        Some(_) if is_foreign(cluster, observed, now) => None,
         Some(wanted) => Some(for_clients(wanted)).filter(|decision| {
             withheld(names::client_authority(&cluster.name))
                 .is_none_or(|secret| decision.authority == Next::Keep && was_made_for_clients(&cluster.name, &secret))
@@ -93,9 +94,39 @@ pub(crate) fn next(cluster: &Cluster, observed: &Observed, now: SystemTime) -> C
     Certificates { internal, clients, judged }
 }
 
-/// Whether a restart would take its certificate from a broker and give it none that can be used. It would be ready all the same,
-/// so nothing else keeps the next one from following. `decided` is what pods are made of now.
-pub(crate) fn would_be_lost(
+/// A Secret that is there, and that the cluster does not control.
+fn not_controlled(cluster: &Cluster, observed: &Observed, name: &str) -> Option<Secret> {
+    observed.secret(name).filter(|it| controller(it).is_none_or(|owner| owner.uid != cluster.uid))
+}
+
+/// Whether the operator is to make the certificate for clients, and its Secret has one that no broker is to get, and no client to
+/// trust. Not so where brokers have that Secret already, as when the spec named it before: they show what is in it whatever is
+/// decided here. Nor of a copy of the operator's own that has lost its owner, as long as it need not be written.
+fn is_foreign(cluster: &Cluster, observed: &Observed, now: SystemTime) -> bool {
+    let Some(wanted) = wanted_clients(cluster) else { return false };
+    let name = names::client_certificate(&cluster.name);
+    let template = observed.stateful_set.as_ref().and_then(|set| set.spec.as_ref()).map(|spec| &spec.template);
+    if not_controlled(cluster, observed, &name).is_none() || shown(observed, template).any(|secret| secret == name) {
+        return false;
+    }
+    let there = clients_there(cluster, observed);
+    let own = there.authority.as_ref().filter(|authority| authority.is_named(&wanted.authority));
+    let is_copy = own.zip(there.certificate.as_ref()).is_some_and(|(own, leaf)| leaf.said.is_from(&own.certificate));
+    !is_copy || decide::decide(&there, &wanted, now).certificate != Next::Keep
+}
+
+/// The Secrets that brokers take the certificate of their listeners from: those that there are, and those made of this template.
+fn shown<'a>(observed: &'a Observed, template: Option<&'a PodTemplateSpec>) -> impl Iterator<Item = &'a str> {
+    let pods = observed.pods.values().filter_map(|pod| pod.spec.as_ref());
+    pods.chain(template.and_then(|template| template.spec.as_ref()))
+        .flat_map(|pod| pod.volumes.iter().flatten())
+        .filter(|volume| volume.name == names::CLIENT_TLS_VOLUME)
+        .filter_map(|volume| volume.secret.as_ref()?.secret_name.as_deref())
+}
+
+/// Whether a restart would take its certificate from a broker and give it none that can be used, or give it somebody else's. It
+/// would be ready all the same, so nothing else keeps the next one from following. `decided` is what pods are made of now.
+pub(crate) fn holds_restarts(
     cluster: &Cluster,
     observed: &Observed,
     certificates: &Certificates,
@@ -103,12 +134,10 @@ pub(crate) fn would_be_lost(
     now: SystemTime,
 ) -> bool {
     let asked = client_secret(cluster);
-    let pods = observed.pods.values().filter_map(|pod| pod.spec.as_ref()).chain(&decided.spec);
-    let is_another_shown = pods.flat_map(|pod| pod.volumes.iter().flatten()).any(|volume| {
-        volume.name == names::CLIENT_TLS_VOLUME && volume.secret.as_ref().is_some_and(|it| it.secret_name != asked)
-    });
+    let is_another_shown = shown(observed, Some(decided)).any(|secret| Some(secret) != asked.as_deref());
     let is_withheld = certificates.clients.is_none() && wanted_clients(cluster).is_some();
-    is_another_shown && (is_withheld || judge::is_given_unusable(cluster, observed, now))
+    is_foreign(cluster, observed, now)
+        || (is_another_shown && (is_withheld || judge::is_given_unusable(cluster, observed, now)))
 }
 
 /// Whether a Secret holds an authority that the operator made for the listeners of a cluster. One that was put back from a copy

@@ -55,3 +55,31 @@ fn secrets_that_have_lost_their_owner_hold_no_restart() {
         assert_eq!(gate_of(newer, &observed), Gate::Open, "{before}");
     }
 }
+
+#[test]
+fn somebody_elses_certificate_gets_to_no_broker_and_its_authority_to_no_client() {
+    for before in [THREE, GIVEN] {
+        for secrets in [["orders-tls"].as_slice(), ["orders-tls", "orders-ca"].as_slice()] {
+            let mut observed = beside_theirs(before, secrets);
+            assert_eq!(gate_of(GENERATED, &observed), Gate::Certificate, "{before}, {secrets:?}");
+            let plan = next_of(GENERATED, &observed, "ferrymq:1");
+            let binding = written(GENERATED, &plan, &observed, Kind::Secret, "orders-default-user");
+            assert_eq!(binding["data"]["ca.crt"], Value::Null);
+            let judged = &plan.certificates.judged;
+            assert!(judged.message.starts_with("Secret orders-tls is not"), "{}", judged.message);
+            for name in secrets {
+                observed.objects.remove(&key(name));
+            }
+            assert_eq!(gate_of(GENERATED, &observed), Gate::Open);
+        }
+    }
+}
+
+#[test]
+fn a_certificate_that_brokers_show_already_stays_trusted_beside_the_new_authority() {
+    let named = "{storage: {size: 1Gi}, tls: {mode: Secret, secretName: orders-tls}}";
+    let observed = beside_theirs(named, &["orders-tls"]);
+    let plan = next_of("{storage: {size: 1Gi}, image: 'ferrymq:2', tls: {}}", &observed, "ferrymq:1");
+    assert_eq!(plan.update.unwrap().gate, Gate::Open);
+    assert_eq!(plan.certificates.clients.unwrap().also_trusted.len(), 1);
+}
