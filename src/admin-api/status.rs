@@ -43,6 +43,10 @@ pub struct NodeStatus {
     /// all of them follow it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun_by: Option<u32>,
+    /// The directory, in its data directory, in which it has last set its data aside; only until it is filled anew, as that may
+    /// be the last copy of something.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub set_aside: Option<String>,
     /// The version that runs.
     pub version: String,
     /// How full the disk is that its data is on, where that can be told.

@@ -86,6 +86,7 @@ impl AdminPort for FakeNode {
             node_id: serving.then_some(1),
             formed: serving.then_some(true),
             begun_by: None,
+            set_aside: None,
             version: "0.1.0".to_owned(),
             disk: None,
             certificates: Vec::new(),

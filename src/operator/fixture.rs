@@ -197,6 +197,7 @@ pub(crate) fn node(ordinal: u32, phase: Phase, cluster: Option<&str>) -> NodeSta
         node_id: cluster.map(|_| u64::from(ordinal) + 1),
         formed: None,
         begun_by: None,
+        set_aside: None,
         version: "0.1.0".to_owned(),
         disk: None,
         certificates: Vec::new(),

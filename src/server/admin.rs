@@ -51,6 +51,7 @@ impl AdminPort for Port {
             node_id,
             formed: self.node.was_formed(),
             begun_by: self.node.begun_by(),
+            set_aside: self.node.set_aside(),
             version: crate::VERSION.to_owned(),
             disk: disk::used(&self.directory),
             certificates: self.certificates.views(),

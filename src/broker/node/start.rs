@@ -235,6 +235,13 @@ impl Node {
         self.0.begun_by()
     }
 
+    /// The directory, in its data directory, in which it has last set its data aside; none once it is filled anew.
+    #[must_use]
+    pub fn set_aside(&self) -> Option<String> {
+        let damage = self.0.damage.lock().unwrap_or_else(PoisonError::into_inner);
+        damage.as_ref().and_then(|damage| damage.sets.last().cloned())
+    }
+
     /// Where it is in its life, and why, as a sentence.
     #[must_use]
     pub fn phase(&self) -> (Phase, String) {

@@ -186,6 +186,7 @@ mod tests {
             node_id: Some(1),
             formed: Some(true),
             begun_by: None,
+            set_aside: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

@@ -130,6 +130,7 @@ mod tests {
             node_id: None,
             formed: None,
             begun_by: None,
+            set_aside: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

@@ -130,6 +130,7 @@ impl AdminPort for FakeNode {
             node_id: formed.is_some().then(|| u64::from(self.ordinal) + 1),
             formed: formed.is_some().then_some(true),
             begun_by: None,
+            set_aside: None,
             cluster_id: formed.map(|formed| formed.cluster_id),
             version: "0.1.0".to_owned(),
             disk: None,

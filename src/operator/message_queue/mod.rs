@@ -28,6 +28,7 @@ pub(crate) mod restart;
 pub(crate) mod scale;
 mod scaling;
 mod second_owner;
+mod set_aside;
 pub(crate) mod setback;
 mod shrink;
 pub(crate) mod snapshots;

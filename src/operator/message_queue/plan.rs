@@ -20,6 +20,7 @@ use crate::{
         recipe::{self, Recipe},
         restart::{self, Restart},
         scale::{self, Scale, Step},
+        set_aside,
         trial::{self, Trial},
         trouble, unnamed_image,
         update::{Gate, Target, Update, gate},
@@ -180,6 +181,7 @@ pub(crate) fn next(
         (lost @ Forming::DataLost(_), _) => forming::may_be_left(cluster, observed).map_or(lost, Forming::Wait),
         (forming, _) => forming,
     };
+    let forming = set_aside::heed(cluster, recorded, &answers, forming);
     let size = volumes::wanted(cluster, observed);
     Plan {
         scale: scale::decide(cluster, observed),

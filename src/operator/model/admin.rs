@@ -117,6 +117,7 @@ impl World {
             node_id: place.map(|(_, node)| *node),
             formed: place.map(|_| disk.formed),
             begun_by: None,
+            set_aside: None,
             version: asked.version.clone(),
             disk: None,
             certificates: Vec::new(),

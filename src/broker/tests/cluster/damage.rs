@@ -178,12 +178,15 @@ async fn damage_that_a_start_finds_is_set_aside_and_the_node_is_filled_anew() {
             let (_, told) = cluster.node(VICTIM).phase();
             let name = path.file_name().unwrap().to_string_lossy().into_owned();
             assert!(told.starts_with("its data was damaged") && told.contains(&name), "{region}: {told}");
+            let set = cluster.node(VICTIM).set_aside().unwrap();
+            assert!(cluster.data(VICTIM).join(&set).is_dir(), "{region}: {set}");
             cluster.filled(VICTIM).await;
             assert!(cluster.number(VICTIM) > before, "{region}: the number with the lost votes is not used again");
             assert_eq!(cluster.sets(VICTIM).min(1), 1, "{region}, round {round}");
         }
         until("what was set aside before the last time is gone", || cluster.sets(VICTIM) == 1).await;
         until("nothing is said of it any more", || !cluster.node(VICTIM).phase().1.contains("damaged")).await;
+        assert_eq!(cluster.node(VICTIM).set_aside(), None);
         // All that is there is on the node that was filled: it takes part in every majority.
         cluster.stop(0).await;
         assert_eq!(cluster.client(VICTIM).await.take_all(&QUEUES, MESSAGES).await, expected);

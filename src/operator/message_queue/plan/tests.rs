@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod restores;
+mod set_aside;
 mod taken_names;
 mod trials;
 mod unplaced;
