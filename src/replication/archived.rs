@@ -13,6 +13,7 @@ use crate::{
     group::Group,
     log::{GroupLog, KeptEntry},
     machine::Machine,
+    seal::Checksum,
     types::{LogId, Payload, Snapshot},
 };
 
@@ -46,6 +47,10 @@ pub struct Committed {
 pub struct Base {
     log: GroupLog,
     snapshot: Snapshot,
+    /// Bytes of the state that were read.
+    read: u64,
+    /// Of these, and of what comes before them in the file.
+    checksum: Checksum,
 }
 
 impl Base {
@@ -66,14 +71,24 @@ impl Base {
         reading(move || log.needed(from, upto, limit)).await
     }
 
-    /// At most so many bytes of the state from there on; none at its end.
+    /// The next part of the state, of at most so many bytes; none at its end. The file was checked when the base began, which may
+    /// be hours ago: no part is to be relied on before the last one has come.
     ///
     /// # Errors
     ///
-    /// The disk failed.
-    pub async fn state(&self, at: u64, most: usize) -> io::Result<Bytes> {
-        let saved = self.snapshot.snapshot.clone();
-        reading(move || saved.read(at, most)).await
+    /// The disk failed; or, in the place of the last part, the state was not read as it was written. The next base begins by
+    /// reading its file whole, which reports damage.
+    pub async fn next_part(&mut self, most: usize) -> io::Result<Bytes> {
+        let (saved, at) = (self.snapshot.snapshot.clone(), self.read);
+        let part = reading(move || saved.read(at, most)).await?;
+        self.read += part.len() as u64;
+        self.checksum.add(&part);
+        let saved = &self.snapshot.snapshot;
+        if self.read == saved.length() && saved.seal().is_some_and(|seal| !seal.matches(&self.checksum)) {
+            saved.break_seal();
+            return Err(io::Error::other("the snapshot is not as it was written"));
+        }
+        Ok(part)
     }
 }
 
@@ -178,7 +193,8 @@ impl<M: Machine> Group<M> {
         let file = self.snapshot_file().clone();
         let read = blocking(move || file.read().map_err(io::Error::other)).await?;
         let snapshot = read.ok_or_else(|| io::Error::other("the snapshot that was just made is not there"))?;
-        Ok(Base { log: self.log.clone(), snapshot })
+        let checksum = snapshot.snapshot.seal().map(|seal| seal.begin()).unwrap_or_default();
+        Ok(Base { log: self.log.clone(), snapshot, read: 0, checksum })
     }
 }
 

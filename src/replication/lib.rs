@@ -23,7 +23,7 @@
 //! | `log/marks.rs`, `log/reading.rs` | its vote and its marks; how its entries are read while they may move |
 //! | `log/scrub.rs` | [`Scrub`]: its entries are read only to see that they are still there |
 //! | `snapshot.rs`, `incoming.rs`, `state.rs` | a machine's state as a file, and as it comes in from another replica; a piece of it in memory at a time |
-//! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent |
+//! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent or archived |
 //! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |
 //! | `page_file.rs` | pages of long tables that nobody looks at, on the disk for as long as the process runs |
 //! | `damage.rs` | [`Damage`]: what the disk no longer has as it was written, and who is told |

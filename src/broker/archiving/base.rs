@@ -61,7 +61,7 @@ pub(super) async fn write<M: Machine>(
     progress: impl Fn(u64),
 ) -> Result<(Base, String), ArchivingError> {
     let archive = &contact.archive().await?;
-    let state = group.base().await?;
+    let mut state = group.base().await?;
     let random: u32 = rand::random();
     let id = Base::id(state.last().1, random);
     let id = match &behind.in_place_of {
@@ -69,7 +69,7 @@ pub(super) async fn write<M: Machine>(
         Some(last) if *last >= id && Base::index_in(last) == Base::index_in(&id) => format!("{last}-{random:08x}"),
         _ => id,
     };
-    let written = write_parts((contact, archive), (group, term), (&state, &id), behind, progress).await;
+    let written = write_parts((contact, archive), (group, term), (&mut state, &id), behind, progress).await;
     // Where only the answer to its last write was lost, it is a base: another leader may have made a backup of it by now.
     if written.is_err()
         && archive.base(group.id(), &id).await.is_err_and(|error| error.is_lost())
@@ -83,7 +83,7 @@ pub(super) async fn write<M: Machine>(
 async fn write_parts<M: Machine>(
     (contact, archive): (&Contact, &Archive),
     (group, leading): (&Group<M>, u64),
-    (state, id): (&State, &str),
+    (state, id): (&mut State, &str),
     behind: Behind,
     progress: impl Fn(u64),
 ) -> Result<(Base, String), ArchivingError> {
@@ -108,7 +108,7 @@ async fn write_parts<M: Machine>(
     let (mut at, mut state_parts, mut digest) = (0, 0, StateDigest::default());
     loop {
         leads(group, leading)?;
-        let part = state.state(at, PART_BYTES).await?;
+        let part = state.next_part(PART_BYTES).await?;
         if part.is_empty() {
             break;
         }
@@ -263,14 +263,13 @@ pub(super) fn is_passing(error: &ArchiveError) -> bool {
 
 /// The index of the last entry in the state that a group has now, or a little later, and the digest of that state.
 pub(crate) async fn digest<M: Machine>(group: &Group<M>) -> std::io::Result<(u64, String)> {
-    let state = group.base().await?;
-    let (mut at, mut digest) = (0, StateDigest::default());
+    let mut state = group.base().await?;
+    let mut digest = StateDigest::default();
     loop {
-        let part = state.state(at, PART_BYTES).await?;
+        let part = state.next_part(PART_BYTES).await?;
         if part.is_empty() {
             return Ok((state.last().1, digest.finish()));
         }
-        at += part.len() as u64;
         digest.update(&part);
     }
 }

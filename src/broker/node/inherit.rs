@@ -75,18 +75,17 @@ fn first_members(record: &ShardRecord, maker: NodeId) -> Option<BTreeSet<NodeId>
 
 /// Gives a new replica the state of another one, and what that needs of its log.
 async fn copy(from: &Group<ShardState>, to: &Group<ShardState>) -> Result<(), InheritError> {
-    let base = from.base().await?;
+    let mut base = from.base().await?;
     to.begin_base().await?;
-    let (mut read, mut written) = (0, 0);
+    let (mut is_first, mut written) = (true, 0);
     loop {
-        let part = base.state(read, PART_BYTES).await?;
+        let part = base.next_part(PART_BYTES).await?;
         if part.is_empty() {
             break;
         }
-        let length = part.len() as u64;
         // What the nodes sent to the other shard says nothing of what they send to this one.
-        let part = if read == 0 { begin_anew(part).map_err(io::Error::other)? } else { part };
-        read += length;
+        let part = if is_first { begin_anew(part).map_err(io::Error::other)? } else { part };
+        is_first = false;
         let length = part.len() as u64;
         to.base_state(base.last(), written, part, false).await?;
         written += length;

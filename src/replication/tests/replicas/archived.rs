@@ -8,14 +8,16 @@ use std::{
 };
 
 use bytes::Bytes;
+use ferrymq_journal::Disk as _;
 use ferrymq_replication::{Committed, Group, LogEntry, Store};
+use ferrymq_testkit::SimulatedDisk;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::{
     Cluster, Wire, in_time,
     memory::{Memory, words_of},
-    open_with,
+    open_on, open_with,
 };
 
 type Member = (Arc<Group<Memory>>, Arc<Store>);
@@ -179,7 +181,7 @@ async fn what_is_archived_is_let_go_of_and_a_base_and_what_follows_make_a_replic
         let gone = group.committed(5, 1 << 20).await.unwrap();
         assert!(gone.first > 5, "what is gone is said");
 
-        let base = group.base().await.unwrap();
+        let mut base = group.base().await.unwrap();
         say(group, "after").await;
         words.push("after".to_owned());
         let (new, _store) = open(to.path()).await;
@@ -195,8 +197,8 @@ async fn what_is_archived_is_let_go_of_and_a_base_and_what_follows_make_a_replic
         new.hold_from(base.last().1 + 1).await.unwrap();
         let mut at = 0;
         loop {
-            let part = base.state(at, 7).await.unwrap();
-            let (length, ends) = (part.len() as u64, base.state(at + part.len() as u64, 1).await.unwrap().is_empty());
+            let part = base.next_part(7).await.unwrap();
+            let (length, ends) = (part.len() as u64, part.is_empty());
             new.base_state(base.last(), at, part, ends).await.unwrap();
             at += length;
             if ends {
@@ -441,6 +443,28 @@ async fn a_state_that_did_not_come_to_its_end_goes_with_its_replica() {
             assert_eq!(files(), 0);
             assert!(group.base_state((1, 9), 4, Bytes::from("more"), false).await.is_err(), "its file is open still");
         }
+    })
+    .await;
+}
+
+/// In an archive, or in another replica, it would get a checksum that is right.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_state_that_was_damaged_since_its_base_began_is_not_read_to_its_end() {
+    in_time(async {
+        let (disk, path) = (SimulatedDisk::new(1), Path::new("/data/snapshots/7.snapshot"));
+        let (group, _store) = open_on(Arc::new(disk.clone()), 1, Path::new("/data"), Arc::default(), |_| ()).await;
+        group.initialize(BTreeSet::from([1])).await.unwrap();
+        leads(&group).await;
+        say(&group, "first").await;
+        say(&group, "second").await;
+        let length = group.base().await.unwrap().next_part(1 << 20).await.unwrap().len();
+
+        let mut base = group.base().await.unwrap();
+        let bytes = disk.open(path).unwrap().length().unwrap();
+        assert!(disk.flip_bit(path, bytes - length as u64, 1));
+        base.next_part(length - 1).await.unwrap();
+        assert!(base.next_part(1).await.is_err());
+        assert!(base.next_part(1).await.is_err(), "nor is its end told to who asks again");
     })
     .await;
 }

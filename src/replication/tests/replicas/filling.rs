@@ -103,7 +103,7 @@ async fn a_replica_in_its_last_segment_gets_a_later_state_where_the_last_one_doe
         for _ in 0..1000 {
             say(&leader, Bytes::from_static(b"x")).await;
         }
-        let state = leader.base().await.unwrap().state(0, 1 << 20).await.unwrap().len() as u64;
+        let state = leader.base().await.unwrap().next_part(1 << 20).await.unwrap().len() as u64;
         leader.upkeep(0).await.unwrap();
         purged(&leader, unneeded).await;
         for _ in 1..1000 {
