@@ -446,8 +446,8 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     ///
-    /// [`io::ErrorKind::NotFound`] where the machine has given it free since; else the disk failed, or what is on it is
-    /// damaged.
+    /// [`io::ErrorKind::NotFound`] where the machine has given it free since, and [`io::ErrorKind::InvalidData`] where it
+    /// is as it was written, and of no known form. Else the disk failed, or what is on it is damaged, which ends the node.
     pub fn command(&self, index: u64) -> io::Result<Bytes> {
         self.log.command(index)
     }

@@ -330,7 +330,7 @@ impl Lead {
         let Some(id) = self.reading else { return };
         for (entry, bytes) in entries {
             if machine.needs(entry) {
-                // In one that cannot be read there is nothing.
+                // In one that is nowhere there is nothing.
                 self.bodies.insert(entry, bytes.unwrap_or_default());
                 // At once: the next one may take its place in memory. Nothing else is read before all of these are.
                 self.hand_out(shard, id, machine, outlet);

@@ -98,16 +98,9 @@ impl Replica {
     pub(crate) fn read(&self, reader: &DiskReader, term: u64, entries: Vec<u64>) {
         let group = self.group.clone();
         reader.read(move || {
-            let (mut read, mut bytes) = (Vec::new(), 0);
-            for entry in entries {
-                let found = find(&group, entry);
-                bytes += found.as_ref().map_or(0, Bytes::len);
-                read.push((entry, found));
-                if bytes >= READ_AHEAD_BYTES {
-                    break;
-                }
+            if let Some(read) = read_ahead(group.id(), entries, |entry| group.command(entry)) {
+                group.machine().read(term, read);
             }
-            group.machine().read(term, read);
         });
     }
 
@@ -131,17 +124,37 @@ impl Replica {
     }
 }
 
-/// An entry of the log; none where it is nowhere, or cannot be read: then the node stops, or is filled anew.
-fn find(group: &Group<ShardState>, entry: u64) -> Option<Bytes> {
-    match group.command(entry) {
-        Ok(bytes) => Some(bytes),
-        // It is needed no more.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => {
-            tracing::error!(shard = group.id(), entry, %error, "an entry cannot be read");
-            None
+/// The first of these entries, and others until there are enough bytes, or one cannot be read. One that is nowhere has no bytes.
+///
+/// `None` where the first cannot be read. The node ends by that, and its leader is to wait until then: the next one has these
+/// messages, and those behind them must not come first.
+fn read_ahead(
+    shard: u32,
+    entries: Vec<u64>,
+    command: impl Fn(u64) -> io::Result<Bytes>,
+) -> Option<Vec<(u64, Option<Bytes>)>> {
+    let (mut read, mut bytes) = (Vec::new(), 0);
+    for entry in entries {
+        let found = match command(entry) {
+            Ok(found) => Some(found),
+            // It is needed no more.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => {
+                tracing::error!(shard, entry, %error, "an entry cannot be read");
+                // What is of no known form ends no node, and would be waited for in vain.
+                if error.kind() != io::ErrorKind::InvalidData {
+                    return (!read.is_empty()).then_some(read);
+                }
+                None
+            }
+        };
+        bytes += found.as_ref().map_or(0, Bytes::len);
+        read.push((entry, found));
+        if bytes >= READ_AHEAD_BYTES {
+            break;
         }
     }
+    Some(read)
 }
 
 async fn follow_leadership(group: Arc<Group<ShardState>>, on_leader: Arc<dyn OnLeader>, serves: Arc<AtomicU64>) {
@@ -177,4 +190,25 @@ fn keeps_serving() -> bool {
 #[cfg(feature = "simulation")]
 fn keeps_serving() -> bool {
     ferrymq_replication::simulation::Flaw::ServeWhenDeposed.is_set()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_that_is_damaged_is_not_passed_over_as_one_that_is_nowhere() {
+        let body = Bytes::from_static(b"body");
+        let command = |entry: u64| -> io::Result<Bytes> {
+            match entry {
+                2 => Err(io::ErrorKind::NotFound.into()),
+                3 => Err(io::ErrorKind::InvalidData.into()),
+                4 => Err(io::Error::other("damaged")),
+                _ => Ok(body.clone()),
+            }
+        };
+        let before = vec![(1, Some(body.clone())), (2, None), (3, None)];
+        assert_eq!(read_ahead(1, vec![1, 2, 3, 4, 5], command), Some(before));
+        assert_eq!(read_ahead(1, vec![4, 5], command), None);
+    }
 }

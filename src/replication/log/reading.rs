@@ -32,7 +32,8 @@ impl GroupLog {
     /// An entry that lay there when it was looked up; none where it was given free since.
     pub(crate) fn read_at(&self, index: u64, position: Position) -> io::Result<Option<Entry>> {
         let record = self.read_record(index, position)?;
-        record.map(|record| codec::take_entry(index, record)).transpose().map_err(io::Error::other)
+        let entry = record.map(|record| codec::take_entry(index, record)).transpose();
+        entry.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     /// The record of an entry that lay there when it was looked up; none where it was given free since. That its segment is
