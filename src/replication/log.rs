@@ -71,6 +71,8 @@ pub(crate) struct GroupLog {
     held_from: Arc<AtomicU64>,
     /// No entry behind this one is kept beside the log.
     kept_to: Arc<AtomicU64>,
+    /// Has a receiver for each call of [`GroupLog::keep_sent`] whose records wait for the disk.
+    keeping: watch::Sender<()>,
     on_disk: watch::Sender<OnDisk>,
     failure: Failure,
     pub(crate) patience: Patience,
@@ -91,6 +93,7 @@ impl GroupLog {
             machine: Arc::default(),
             held_from,
             kept_to,
+            keeping: watch::Sender::new(()),
             on_disk,
             failure,
             patience,
@@ -278,8 +281,17 @@ impl GroupLog {
         told.await.map_err(io::Error::other)?.map_err(|error| self.failed(error))
     }
 
-    /// Keeps entries that came with a snapshot, or are written again; returns when they are on disk.
+    /// Keeps entries that are written again; returns when they are on disk.
     pub(crate) async fn keep(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
+        self.keep_holding(entries, None).await
+    }
+
+    /// The same for those that came with a snapshot, and may be sent again: see [`GroupLog::until_sent_are_kept`].
+    pub(crate) async fn keep_sent(&self, entries: Vec<KeptEntry>) -> io::Result<()> {
+        self.keep_holding(entries, Some(self.keeping.subscribe())).await
+    }
+
+    async fn keep_holding(&self, entries: Vec<KeptEntry>, waiting: Option<watch::Receiver<()>>) -> io::Result<()> {
         if entries.is_empty() {
             return Ok(());
         }
@@ -287,6 +299,11 @@ impl GroupLog {
         let terms: Vec<(u64, u64)> = terms.collect::<Result<_, Malformed>>().map_err(io::Error::other)?;
         let records = entries.into_iter().map(|(index, record)| self.record(KEPT, index, record)).collect();
         let (tell, told) = told();
+        // Held by the journal, and not here: the records wait there also when nobody waits for them any more.
+        let tell = move |result: Appended| {
+            drop(waiting);
+            tell(result);
+        };
         let positions = {
             // Locked for both: by an entry behind the mark of what was forgotten, the next start would keep the snapshot of before.
             let index = self.index();
@@ -305,6 +322,11 @@ impl GroupLog {
         };
         self.release(dead);
         Ok(())
+    }
+
+    /// Returns when nothing that was given to [`GroupLog::keep_sent`] waits for the disk.
+    pub(crate) async fn until_sent_are_kept(&self) {
+        self.keeping.closed().await;
     }
 
     /// What was kept is needed no more, where the machine let go of it meanwhile.

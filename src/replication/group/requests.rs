@@ -90,6 +90,10 @@ impl<M: Machine> Group<M> {
                     tokio::time::sleep(FULL_RETRY).await;
                     return Err("the disk is full: the replica is filled once messages are consumed".to_owned());
                 }
+                // Whoever gave up on a piece sends it again, and each copy would wait in memory behind the first.
+                if tokio::time::timeout(FULL_RETRY, self.log.until_sent_are_kept()).await.is_err() {
+                    return Err("the disk is full or slow: entries that came before are not written yet".to_owned());
+                }
                 self.keep_incoming(entries).await?;
             }
             network::SNAPSHOT_STATE => {
@@ -135,7 +139,7 @@ impl<M: Machine> Group<M> {
     /// Entries that the state of the snapshot needs.
     pub(crate) async fn keep_incoming(&self, entries: Vec<KeptEntry>) -> Result<(), String> {
         let last = entries.last().map_or(0, |(index, _)| *index);
-        self.log.keep(entries).await.map_err(|error| error.to_string())?;
+        self.log.keep_sent(entries).await.map_err(|error| error.to_string())?;
         self.incoming().has_entries_to(last);
         Ok(())
     }

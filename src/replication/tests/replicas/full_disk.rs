@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
@@ -11,6 +12,8 @@ use ferrymq_journal::{Disk as _, Options};
 use ferrymq_replication::{Group, GroupId, Store, Timing};
 use ferrymq_testkit::SimulatedDisk;
 use ferrymq_wire::Write as _;
+use futures::FutureExt as _;
+use tokio::time::timeout;
 
 use super::{Cluster, From, heartbeat, in_time, memory::Memory};
 
@@ -222,6 +225,28 @@ async fn a_replica_that_is_filled_leaves_the_last_segment_to_the_others() {
         assert_eq!(store.journal_statistics().segments, 4);
         say(&other, "-".to_owned()).await;
         filled.handle(piece(Some((index, 1000)))).await.expect("the little that consumers have left is taken");
+    })
+    .await;
+}
+
+/// Its leader gives up on them after a minute, and begins again, for as long as the journal takes nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_of_a_snapshot_are_refused_while_those_that_came_before_wait_for_the_disk() {
+    in_time(async {
+        let disk = SimulatedDisk::new(1);
+        let options = Options { segment_bytes: SEGMENT_BYTES, ..Options::default() };
+        let store = Arc::new(Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap());
+        let group = open(&store, 1).await;
+        group.handle(piece(None)).await.unwrap();
+        disk.hold_syncs();
+        // Nobody waits for the first any more, as when its link has ended.
+        let first = group.handle(piece(Some((100, 1000)))).now_or_never();
+        let again = timeout(Duration::from_secs(10), group.handle(piece(Some((100, 1000))))).await;
+        disk.release_syncs();
+        assert!(first.is_none());
+        assert!(again.expect("it does not wait behind the first").is_err());
+        say(&group, "behind the first".to_owned()).await;
+        group.handle(piece(Some((100, 1000)))).await.unwrap();
     })
     .await;
 }
