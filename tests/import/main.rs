@@ -414,6 +414,10 @@ async fn a_copy_fails_where_rabbitmq_takes_back_what_it_holds_and_hands_that_out
     let import = interrupted(&rabbit, &home, wire::requeue(10)).await;
     let said = import.fails(&["--copy", "--verify", "--window", "10"]);
     assert!(said.contains("took back messages of queue 'paid'") && said.contains("copy it anew"), "{said}");
+    assert!(said.contains("To empty it loses"), "{said}");
+    let (_, advice) = said.split_once("copy it anew, delete ").unwrap();
+    std::fs::remove_file(advice.split_once(" and run ").unwrap().0).unwrap();
+    assert_eq!(import.reached().queues, 0);
 }
 
 #[tokio::test]

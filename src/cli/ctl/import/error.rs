@@ -147,13 +147,18 @@ pub enum ImportError {
     #[error(
         "queue '{queue}' in RabbitMQ no longer begins with the {copied} messages that were copied before, so that it cannot \
          be gone on: somebody consumes from it, it handed out some twice as its leader changed, or it is a quorum queue \
-         that got back what a reader held when it was killed. Empty the queue in FerryMQ and give another --state to copy it anew"
+         that got back what a reader held when it was killed. To copy it anew, delete {file} and run the same command \
+         again: what FerryMQ has of it comes twice then, unless the queue is emptied there first. To empty it loses what it \
+         had before the copy or got from others, and what RabbitMQ no longer has, as it was consumed there, has expired, or \
+         was dropped at a delivery limit"
     )]
     Changed {
         /// The queue.
         queue: String,
         /// How many were copied.
         copied: u64,
+        /// Where it is written down how far this queue is, and no other.
+        file: PathBuf,
     },
 }
 

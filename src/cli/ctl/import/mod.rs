@@ -179,7 +179,8 @@ async fn messages(
     let mut rows = Vec::new();
     for (reached, now, verified) in done {
         let left = still_there(from, &reached).await?;
-        rows.push(Row { reached, left, total: None, now, verified });
+        let file = errand.folder.file(&reached.queue);
+        rows.push(Row { reached, file, left, total: None, now, verified });
     }
     totals.compare(from, &mut rows).await?;
     Ok((rows, unread))

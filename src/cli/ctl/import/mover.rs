@@ -202,7 +202,12 @@ impl Mover<'_> {
     /// Reads again what was copied before, as RabbitMQ has kept it.
     async fn pass_over_copied(&mut self) -> Result<(), ImportError> {
         let (mut passed, mut digest) = (0, Digest::default());
-        let changed = |reached: &Reached| ImportError::Changed { queue: reached.queue.clone(), copied: reached.moved };
+        let errand = self.errand;
+        let changed = |reached: &Reached| ImportError::Changed {
+            queue: reached.queue.clone(),
+            copied: reached.moved,
+            file: errand.folder.file(&reached.queue),
+        };
         while passed < self.reached.moved {
             let most = usize::try_from(self.reached.moved - passed).unwrap_or(usize::MAX);
             let messages = self.read(most.min(self.window.size().into())).await?;

@@ -1,5 +1,7 @@
 //! What is printed at the end.
 
+use std::path::PathBuf;
+
 use super::{
     link::Count,
     plan::{Left, Plan},
@@ -11,6 +13,8 @@ use crate::table::Table;
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) reached: Reached,
+    /// Where that is written down.
+    pub(super) file: PathBuf,
     /// What RabbitMQ still has. Messages that its consumers hold are not counted.
     pub(super) left: Count,
     /// Its messages together with those that are held, as its management API says; nothing where that does not.
@@ -90,7 +94,7 @@ pub(super) fn queues(rows: &[Row]) -> String {
 }
 
 fn sentences(row: &Row) -> Vec<String> {
-    let Row { reached, left, total, now, verified } = row;
+    let Row { reached, file, left, total, now, verified } = row;
     let queue = &reached.queue;
     let mut told = Vec::new();
     let mut without = |count: u64, what: &str| {
@@ -140,9 +144,10 @@ fn sentences(row: &Row) -> Vec<String> {
     let expected = reached.there_before + reached.moved;
     if reached.of.copy && now.messages < expected {
         told.push(format!(
-            "{queue}: FerryMQ has {} messages and not {expected}: they were consumed, or the queue was emptied; only another \
-             --state copies them again",
-            now.messages
+            "{queue}: FerryMQ has {} messages and not {expected}: they were consumed, or the queue was emptied; to copy this \
+             queue anew, delete {} and run the same command again: what FerryMQ still has of it comes twice then",
+            now.messages,
+            file.display()
         ));
     }
     if let Some(wrong) = verified.as_ref().filter(|wrong| !wrong.is_empty()) {
@@ -169,7 +174,8 @@ mod tests {
         let mut reached = Reached::begun(&of, "orders", 20, 3);
         (reached.moved, reached.bytes) = (20, 1000);
         let now = Count { messages: 23, consumers: 0 };
-        Row { reached, left: Count::NOTHING, total: Some(0), now, verified: verified.map(str::to_owned) }
+        let file = PathBuf::from("state/0a1b.json");
+        Row { reached, file, left: Count::NOTHING, total: Some(0), now, verified: verified.map(str::to_owned) }
     }
 
     #[test]
@@ -204,6 +210,14 @@ mod tests {
                 assert!(queues(&rows).contains(said), "{said}");
             }
         }
+    }
+
+    #[test]
+    fn a_queue_is_copied_anew_by_deleting_its_own_file() {
+        let mut rows = [Row { now: Count::NOTHING, ..row(None) }];
+        rows[0].reached.of.copy = true;
+        let text = queues(&rows);
+        assert!(text.contains("delete state/0a1b.json") && !text.contains("--state"), "{text}");
     }
 
     #[test]

@@ -163,8 +163,8 @@ impl Folder {
         })
     }
 
-    /// By its digest, as a queue may have any name.
-    fn file(&self, queue: &str) -> PathBuf {
+    /// The file of a queue: by its digest, as a queue may have any name.
+    pub(super) fn file(&self, queue: &str) -> PathBuf {
         self.path.join(format!("{}.json", Digest::of(&[queue.as_bytes()]).short()))
     }
 }
