@@ -94,7 +94,8 @@ impl Errand {
 }
 
 /// Does what was typed, and gives what is to be printed; its exit code is 1 where FerryMQ has not what it should, a move
-/// leaves something for another run, a message cannot be read or is not taken, or RabbitMQ may have more than it counts.
+/// leaves something for another run, a copy is cut short, a message cannot be read or is not taken, or RabbitMQ may have more
+/// than it counts.
 ///
 /// # Errors
 ///

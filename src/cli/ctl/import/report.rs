@@ -31,6 +31,12 @@ impl Row {
         (self.reached.of.copy || self.left == Count::NOTHING)
             && self.total.is_none_or(|total| total > self.left.messages)
     }
+
+    /// Whether a copy ended before its goal though RabbitMQ has more than was copied: a quorum queue's leader counts none as
+    /// ready once it has handed out the last ones, which may take longer to come than they are waited for.
+    fn is_cut_short(&self) -> bool {
+        self.reached.of.copy && self.reached.moved < self.reached.goal && self.left.messages > self.reached.moved
+    }
 }
 
 /// What would be made.
@@ -137,9 +143,11 @@ fn sentences(row: &Row) -> Vec<String> {
     }
     if reached.moved < reached.goal {
         let missing = reached.goal - reached.moved;
-        told.push(format!(
-            "{queue}: {missing} messages went away in RabbitMQ before they were read: expired, or consumed there"
-        ));
+        let what = match row.is_cut_short() {
+            true => "were not read, and RabbitMQ has more than were copied; run the same command again",
+            false => "went away in RabbitMQ before they were read: expired, or consumed there",
+        };
+        told.push(format!("{queue}: {missing} messages {what}"));
     }
     let expected = reached.there_before + reached.moved;
     if reached.of.copy && now.messages < expected {
@@ -160,7 +168,7 @@ fn sentences(row: &Row) -> Vec<String> {
 pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
     let is_all_moved = !plan.misses_queues && rows.iter().all(|row| row.left.messages == 0 && row.left.consumers == 0);
     (copy || is_all_moved)
-        && !rows.iter().any(Row::is_in_doubt)
+        && !rows.iter().any(|row| row.is_in_doubt() || row.is_cut_short())
         && rows.iter().all(|row| row.verified.as_ref().is_none_or(String::is_empty))
 }
 
@@ -218,6 +226,20 @@ mod tests {
         rows[0].reached.of.copy = true;
         let text = queues(&rows);
         assert!(text.contains("delete state/0a1b.json") && !text.contains("--state"), "{text}");
+    }
+
+    #[test]
+    fn a_copy_that_ends_before_its_goal_is_not_well_where_rabbitmq_has_more_than_was_copied() {
+        for (goal, left, well, said) in [
+            (25, 25, false, "5 messages were not read"),
+            (25, 20, true, "5 messages went away"),
+            (20, 25, true, "orders"),
+        ] {
+            let mut rows = [Row { left: Count { messages: left, consumers: 0 }, total: Some(left), ..row(None) }];
+            (rows[0].reached.of.copy, rows[0].reached.goal) = (true, goal);
+            assert_eq!(is_well(&Plan::default(), &rows, true), well, "{goal}, {left}");
+            assert!(queues(&rows).contains(said), "{said}");
+        }
     }
 
     #[test]
