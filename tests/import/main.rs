@@ -421,6 +421,19 @@ async fn a_copy_fails_where_rabbitmq_takes_back_what_it_holds_and_hands_that_out
 }
 
 #[tokio::test]
+async fn a_window_that_rabbitmq_takes_back_from_a_move_and_hands_out_again_is_counted() {
+    let (rabbit, home) = (Rabbit::with("retaken"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "paid", "classic").await;
+    goods::put(&channel, "paid", 0..30).await;
+    let wire = Wire::taking_back(&rabbit.uri());
+    let output = Import::new(&rabbit, &home).from(&wire.uri(&rabbit.uri())).end(&["--window", "10"]);
+    let end = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.code() == Some(1) && end.contains("up to 10 messages may be there twice"), "{end}");
+}
+
+#[tokio::test]
 async fn what_comes_during_a_copy_is_not_taken_for_something_that_rabbitmq_took_back() {
     let (rabbit, home) = (Rabbit::with("grown"), Home::with(&small_shop()));
     let _dev = home.start();

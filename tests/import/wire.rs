@@ -50,6 +50,14 @@ impl Wire {
         })
     }
 
+    /// The same; the first acknowledgement of each connection gives its messages back instead.
+    pub(crate) fn taking_back(uri: &str) -> Self {
+        Self::passing(uri, |near, far| {
+            pass_without_first_ack(near, far);
+            pass(far, near, u64::MAX);
+        })
+    }
+
     fn answering(uri: &str, pass_back: impl Fn(&TcpStream, &TcpStream) + Send + 'static) -> Self {
         Self::passing(uri, move |near, far| {
             pass(near, far, u64::MAX);
@@ -179,6 +187,28 @@ fn pass_with(from: &TcpStream, to: &TcpStream, frames: Vec<Frame>, is_due: Arc<A
             bytes.extend(head);
             bytes.extend(rest);
             if to.write_all(&bytes).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+/// Passes on what a client sends; its first `basic.ack` becomes a `basic.nack` that requeues, which is as long.
+fn pass_without_first_ack(from: &TcpStream, to: &TcpStream) {
+    const ACK: &[u8] = &[0, 60, 0, 80];
+    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+    thread::spawn(move || {
+        // The protocol's header, which is no frame.
+        let _ = io::copy(&mut (&from).take(8), &mut to);
+        let mut is_due = true;
+        while let Some((head, mut rest)) = read_frame(&mut from) {
+            if is_due && head[0] == METHOD && rest.starts_with(ACK) {
+                is_due = false;
+                // The method; and behind the tag: multiple, and requeue.
+                (rest[3], rest[12]) = (120, 0b11);
+            }
+            if to.write_all(&[head.as_slice(), rest.as_slice()].concat()).is_err() {
                 break;
             }
         }

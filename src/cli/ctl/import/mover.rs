@@ -8,7 +8,7 @@
 //!
 //! Invariant: a message is acknowledged in RabbitMQ only once it is written down that FerryMQ confirmed it.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use lapin::{
     message::Delivery,
@@ -112,7 +112,18 @@ async fn attempt(
     let count_again = || from.settled_count(reader.channel(), &queue.name);
     let left = totals.after_acknowledging(&mut reached, left, from.patience, count_again).await?;
     let limit = queue.delivery_limit.filter(|_| errand.of.copy);
-    let mut mover = Mover { errand, from, to, reader, writer, window, reached, limit, is_counted: false };
+    let mut mover = Mover {
+        errand,
+        from,
+        to,
+        reader,
+        writer,
+        window,
+        reached,
+        limit,
+        is_counted: false,
+        acknowledged: HashSet::new(),
+    };
     mover.catch_up(left).await?;
     let now = if errand.of.copy {
         // RabbitMQ has kept what was copied, and counts it.
@@ -139,6 +150,8 @@ struct Mover<'a> {
     limit: Option<u64>,
     /// Whether this try is among the deliveries that are written down.
     is_counted: bool,
+    /// The digests of the last slice that this try acknowledged.
+    acknowledged: HashSet<Digest>,
 }
 
 impl Mover<'_> {
@@ -265,6 +278,11 @@ impl Mover<'_> {
                 reason,
             })?;
         }
+        // RabbitMQ does not say that it took a slice back, or lost its acknowledgement. These are published all the same, as
+        // another message may have the same digest.
+        let again =
+            new.iter().filter(|message| message.redelivered && self.acknowledged.contains(&message.digest)).count();
+        self.reached.doubled += u64::try_from(again).unwrap_or(u64::MAX);
         if !new.is_empty() {
             self.reached.stage = Stage::Publishing { count: u64::try_from(new.len()).unwrap_or(u64::MAX) };
             self.errand.folder.write(&self.reached, true)?;
@@ -274,7 +292,8 @@ impl Mover<'_> {
             self.reached.add(&message.digest, message.bytes(), message.without);
         }
         if !self.errand.of.copy {
-            let messages = messages.iter().map(|message| message.digest).collect();
+            let messages: Vec<Digest> = messages.iter().map(|message| message.digest).collect();
+            self.acknowledged = messages.iter().copied().collect();
             self.reached.stage = Stage::Confirmed { messages };
             self.reached.known = known;
             self.errand.folder.write(&self.reached, true)?;

@@ -113,7 +113,7 @@ fn sentences(row: &Row) -> Vec<String> {
     without(reached.without.copies, "their headers CC and BCC; where these lead to, RabbitMQ had sent them already");
     if reached.doubled > 0 {
         told.push(format!(
-            "{queue}: up to {} messages may be there twice, as it was stopped or cut off",
+            "{queue}: up to {} messages may be there twice, as it was stopped or cut off, or RabbitMQ handed them out again",
             reached.doubled
         ));
     }
