@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     channel::FRAME_OVERHEAD,
     codec::{self, FrameKind},
+    fault::{Code, Exception},
     link::{Link, Peer},
 };
 
@@ -25,12 +26,20 @@ const PUBLISHING_MARK: u64 = 2 * 1024 * 1024;
 const FREE: u64 = 8 * 1024;
 /// Memory is taken for so many at a time: frames wait all the time where a client publishes as fast as it can.
 const STEP: u64 = 16 * 1024;
+/// Bytes of [`Link::incoming`] that a connection may have in any case, over all of its channels.
+const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
+/// The most that it may have, where the budget of memory has as much.
+const MOST_INCOMING: u64 = 256 * 1024 * 1024;
 
 /// What waits of a connection, but for the frames, which their channels have.
 #[derive(Debug)]
 pub(crate) struct Clog {
     /// Bytes of publishes that wait and that are not in [`Link::incoming`]: what came in one frame.
     pub(crate) publishing_bytes: u64,
+    /// Bytes of publishes that wait and that are in it.
+    pub(crate) whole_bytes: u64,
+    /// What it may have there. Nothing else bounds that while it is its turn to go beyond the budget.
+    pub(crate) most_incoming: u64,
     memory: Share,
     /// Taken last, and given back first.
     reserve: Share,
@@ -39,15 +48,21 @@ pub(crate) struct Clog {
 }
 
 impl Clog {
-    pub(crate) fn new(peer: &Peer) -> Self {
+    pub(crate) fn new(peer: &Peer, budget: u64) -> Self {
         let memory = peer.memory_of_waiting.share(Work::Reading);
         let reserve = peer.reserve_of_waiting.share(Work::Reading);
-        Self { publishing_bytes: 0, memory, reserve, is_short: false }
+        let most_incoming = budget.clamp(LEAST_INCOMING, MOST_INCOMING);
+        Self { publishing_bytes: 0, whole_bytes: 0, most_incoming, memory, reserve, is_short: false }
     }
 
-    /// Whether nothing more is taken, while so many bytes wait behind requests.
-    pub(crate) fn is_full(&self, behind: usize) -> bool {
-        self.is_short || behind > BEHIND_MARK || self.publishing_bytes > PUBLISHING_MARK
+    /// Whether nothing more is taken, while so many bytes wait behind requests, and so many are in [`Link::incoming`].
+    pub(crate) fn is_full(&self, behind: usize, incoming: u64) -> bool {
+        self.is_short || self.has_too_much(incoming) || behind > BEHIND_MARK || self.publishing_bytes > PUBLISHING_MARK
+    }
+
+    /// Whether so many bytes in [`Link::incoming`] are held back. Only whole messages go without more being read.
+    fn has_too_much(&self, incoming: u64) -> bool {
+        self.whole_bytes > 0 && incoming > self.most_incoming
     }
 
     /// Has memory for so many bytes, and for little more; gives whether there is enough. Whether the reserve may be used
@@ -81,6 +96,20 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         let is_paid = self.clog.pay(bytes, || coming.is_some() && self.channels.can_settle());
         self.clog.is_short = !is_paid && coming.is_some();
         !self.is_clogged()
+    }
+
+    /// Why a client that has more than its share is held back no longer, where it is not: its messages wait for the process to
+    /// take less memory, and may be what it takes.
+    pub(crate) fn keeps_up_alarm(&self) -> Option<Exception> {
+        let is_in_the_way = self.clog.has_too_much(self.incoming.taken()) && self.peer.memory.is_process_short();
+        // One that ends anyway does so soon, and for its own reason.
+        (is_in_the_way && self.ended.is_none()).then(|| {
+            let most = self.clog.most_incoming;
+            let sentence = format!(
+                "more than {most} bytes of messages wait on one connection, while memory is short; publish on fewer channels"
+            );
+            Exception::new(Code::NotAllowed, sentence)
+        })
     }
 
     /// What the frame that has begun would take, where it comes behind a request or is of a message. Others are not kept, and

@@ -165,7 +165,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
     ) -> Self {
         let incoming = peer.memory.share(Work::Publishing);
         let [unread, kept] = [Work::Reading; 2].map(|work| peer.memory.share(work));
-        let clog = Clog::new(&peer);
+        let clog = Clog::new(&peer, settings.memory.most());
         let heartbeat = peer.heartbeat.map(|interval| Box::pin(sleep_until(Instant::now() + interval / 2)));
         Self {
             session,
@@ -288,7 +288,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
 
     /// Whether so much waits, in requests or behind them, that nothing more is taken.
     pub(crate) fn is_clogged(&self) -> bool {
-        self.ended.is_some() || self.clog.is_full(self.channels.behind_bytes())
+        self.ended.is_some() || self.clog.is_full(self.channels.behind_bytes(), self.incoming.taken())
     }
 
     /// Whether the client is not read from, because what it sent before waits.
@@ -336,6 +336,9 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                 return Poll::Ready(Err(if is_cut_short { Stop::CutShort } else { stop }));
             }
             if self.is_clogged() || self.is_put_off() {
+                if let Some(exception) = self.keeps_up_alarm() {
+                    return Poll::Ready(Err(exception.into()));
+                }
                 self.patience.was_deaf = true;
                 return self.poll_gone(cx);
             }

@@ -162,6 +162,12 @@ impl Memory {
         }
     }
 
+    /// Whether the process takes more memory than it should.
+    #[must_use]
+    pub fn is_process_short(&self) -> bool {
+        self.whole().unwrap_or(self).0.is_process_short.load(Ordering::Relaxed)
+    }
+
     /// Another broker takes more memory than it should, or none does any more.
     pub fn set_short_elsewhere(&self, is_short: bool) {
         self.0.is_short_elsewhere.store(is_short, Ordering::Relaxed);

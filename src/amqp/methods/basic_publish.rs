@@ -14,10 +14,6 @@ use crate::{
     wire::kept,
 };
 
-/// Bytes of unfinished bodies that a connection may have in any case, over all of its channels.
-const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
-/// The most that it may have, where the budget of memory has as much.
-const MOST_INCOMING: u64 = 256 * 1024 * 1024;
 /// Properties up to so many bytes are not counted, of a few messages at a time: most messages have no more.
 const FREE_PROPERTIES: u64 = 4096;
 
@@ -84,14 +80,14 @@ pub(crate) async fn keep_properties<S: Session, T: AsyncRead + AsyncWrite + Unpi
     gather(link, bytes).await
 }
 
-/// Takes memory for more of what is not whole yet.
+/// Takes memory for more of what is not whole yet. Too much of that cannot be held back: only more of it would end the wait.
 async fn gather<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'_, S, T>,
     bytes: u64,
 ) -> Result<(), Stop> {
-    let most = link.settings.memory.most().clamp(LEAST_INCOMING, MOST_INCOMING);
+    let most = link.clog.most_incoming;
     let (bytes, of_frame) = link.keep_of_frame(bytes);
-    if link.incoming.taken() + bytes > most + of_frame {
+    if link.incoming.taken() + bytes > most + of_frame + link.clog.whole_bytes {
         let sentence = format!("more than {most} bytes of unfinished messages on one connection");
         return Err(Exception::new(Code::NotAllowed, sentence).into());
     }
@@ -156,9 +152,11 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let own = link.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());
     let tag = own.map(|own| Tag { channel: number, sequence: before + own });
     link.clog.publishing_bytes += uncounted;
+    link.clog.whole_bytes += gathered;
     let published = move |link: &mut Link<'_, S, T>, published| {
         link.incoming.give_back(gathered);
         link.clog.publishing_bytes -= uncounted;
+        link.clog.whole_bytes -= gathered;
         link.channel(number)?.publishing = false;
         answer(link, number, (mandatory, own), published)
     };

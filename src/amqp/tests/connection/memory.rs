@@ -469,6 +469,48 @@ async fn messages_in_one_frame_that_wait_on_many_channels_are_not_read_without_e
     timeout(Duration::from_secs(60), published).await.unwrap();
 }
 
+/// So many large messages are more than a connection may have.
+const MANY: u16 = 24;
+
+/// Publishes one of them on each channel, while publishes are held back.
+async fn flood_channels(broker: &FakeBroker, client: &mut Client) {
+    client.declare(1, "q").await;
+    for channel in 2..=MANY {
+        client.open(channel).await;
+    }
+    broker.hold_publishes();
+    let body = vec![7; 3 << 20];
+    for channel in 1..=MANY {
+        client.publish(channel, "q", &body).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_messages_that_wait_on_many_channels_are_held_back_at_what_a_connection_may_have() {
+    let (broker, memory) = (FakeBroker::new(), Memory::new(1 << 20));
+    let mut client = connected(&broker, &memory).await;
+    let mut flood = Box::pin(flood_channels(&broker, &mut client));
+    assert!(timeout(Duration::from_secs(60), &mut flood).await.is_err(), "all was taken");
+    let mut other = memory.share(Work::Publishing);
+    assert!(timeout(Duration::from_secs(3610), other.take(1)).await.is_err(), "it was let go");
+    assert_eq!(memory.taken() >> 20, 64);
+    broker.release_publishes();
+    timeout(Duration::from_secs(60), flood).await.unwrap();
+    timeout(Duration::from_secs(60), client.sync(MANY)).await.unwrap();
+    assert_eq!((broker.depth("q"), memory.taken()), (Some((usize::from(MANY), 0)), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_has_more_waiting_than_a_connection_may_have_is_closed_once_the_process_is_short() {
+    let (broker, memory) = (FakeBroker::new(), Memory::new(1 << 20));
+    let mut client = connected(&broker, &memory).await;
+    assert!(timeout(Duration::from_secs(60), flood_channels(&broker, &mut client)).await.is_err(), "all was taken");
+    memory.set_process_short(true);
+    let close = timeout(Duration::from_secs(10), client.method(0)).await.unwrap();
+    assert!(matches!(close, Method::ConnectionClose(ConnectionClose { reply_code: 530, .. })), "{close:?}");
+    assert_eq!(memory.taken(), 0);
+}
+
 #[tokio::test(start_paused = true)]
 async fn what_a_client_held_that_has_gone_does_not_wait_for_memory() {
     let (broker, memory) = (FakeBroker::new(), Memory::new(0));
