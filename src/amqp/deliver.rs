@@ -106,7 +106,10 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         }
         match delivery.id.reader {
             None => self.put_content(number, &delivery.message),
-            Some(_) => self.put_content_of_log(number, &delivery),
+            Some(_) => {
+                self.put_content_of_log(number, &delivery);
+                self.unread.end_of_logs = self.wire.written + self.wire.output.len() as u64;
+            }
         }
         if no_ack {
             self.settle_later(Settlement::Accept, |ids| ids.push(delivery.id));

@@ -77,13 +77,19 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     fn look(&mut self) -> Option<Stop> {
         let (takes, sends, settles) = (self.takes(), self.sends(), self.settles());
         let is_short = self.peer.memory.is_short();
-        if is_short && !takes {
+        if is_short && !takes && self.is_unread_in_the_way() {
             Some(Stop::Stuck)
         } else if is_short && !sends {
             Some(unfinished().into())
         } else {
             settles.err().map(Into::into)
         }
+    }
+
+    /// Whether those who wait would gain by what the client has not taken. Windows are nothing to who waits for the budget, and
+    /// that may be for a full disk, which this client is about to empty.
+    fn is_unread_in_the_way(&self) -> bool {
+        self.peer.memory.is_process_short() || self.unread.is_of_budget(self.wire.output.len(), self.wire.written)
     }
 
     /// Whether the client takes what it is sent.

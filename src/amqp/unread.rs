@@ -53,13 +53,27 @@ pub(crate) struct Unread {
     delivered: usize,
     /// Of these, the bytes whose consumers have gone.
     orphaned: usize,
+    /// How many bytes will have been written to the client in all when the last delivery of a log is. Up to then its consumer
+    /// has memory of the budget for it, which is not in `memory`.
+    pub(crate) end_of_logs: u64,
     /// The memory of what is not for a consumer that is there.
     pub(crate) memory: Share,
 }
 
 impl Unread {
     pub(crate) fn new(memory: Share) -> Self {
-        Self { batches: VecDeque::new(), owners: BTreeMap::new(), delivered: 0, orphaned: 0, memory }
+        Self { batches: VecDeque::new(), owners: BTreeMap::new(), delivered: 0, orphaned: 0, end_of_logs: 0, memory }
+    }
+
+    /// Of so many bytes that wait, those that are not for a consumer that is there.
+    fn beside_windows(&self, all: usize) -> usize {
+        all.saturating_sub(self.delivered - self.orphaned)
+    }
+
+    /// Whether the budget has a part in what waits, where so many bytes do and so many were written. One that needs some and
+    /// got none counts: it is not listened to, and keeps what its requests have.
+    pub(crate) fn is_of_budget(&self, all: usize, written: u64) -> bool {
+        self.memory.taken() > 0 || written < self.end_of_logs || self.beside_windows(all) > LITTLE
     }
 
     fn push(&mut self, batch: Batch) {
@@ -141,7 +155,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     /// Whether the client takes too little of what it is sent for it to be listened to.
     pub(crate) fn is_flooded(&mut self) -> bool {
         let all = self.wire.output.len();
-        let waits = all.saturating_sub(self.unread.delivered - self.unread.orphaned);
+        let waits = self.unread.beside_windows(all);
         if waits <= LITTLE {
             return false;
         }
@@ -178,6 +192,17 @@ mod tests {
             assert_eq!((unread.orphaned, Arc::strong_count(&room) - 1), (orphaned, rooms));
         }
         assert_eq!((unread.delivered, unread.owners.len()), (0, 0));
+    }
+
+    #[test]
+    fn all_that_waits_is_of_the_budget_but_for_deliveries_of_queues_within_their_windows() {
+        const WINDOW: usize = 1 << 20;
+        let mut unread = Unread::new(Memory::default().share(Work::Reading));
+        unread.push(Batch { consumer: ConsumerId(1), deliveries: 1, bytes: WINDOW, end: WINDOW as u64 });
+        assert!(!unread.is_of_budget(WINDOW + LITTLE, 0) && unread.is_of_budget(WINDOW + LITTLE + 1, 0));
+        unread.end_of_logs = 100;
+        assert!(unread.is_of_budget(WINDOW, 99) && !unread.is_of_budget(WINDOW, 100));
+        assert!(unread.memory.try_take(1) && unread.is_of_budget(WINDOW, 100));
     }
 
     #[test]

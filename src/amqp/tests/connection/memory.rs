@@ -270,32 +270,28 @@ async fn who_settles_nothing_gets_what_there_is_memory_for_and_is_let_go_in_the_
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_reads_nothing_is_let_go_only_where_others_wait_for_memory() {
-    let (broker, memory) = (FakeBroker::new(), Memory::new(0));
-    let mut publisher = Client::with_channel(&broker).await;
-    publisher.declare(1, "q").await;
-    for _ in 0..4 {
-        publisher.publish(1, "q", &vec![7; 1 << 20]).await;
+async fn who_reads_nothing_is_let_go_only_where_others_wait_for_memory_that_it_has() {
+    for is_process_short in [true, false] {
+        let (broker, memory) = (FakeBroker::new(), Memory::new(0));
+        let settings = Settings { memory: memory.clone(), ..Settings::default() };
+        let mut reader = before_four_messages(&broker, settings, 1 << 20).await;
+        consume_unread(&mut reader).await;
+        let [mut ahead, mut other] = [Work::Publishing; 2].map(|work| memory.share(work));
+        ahead.take(1).await;
+        let waits = tokio::spawn(async move { other.take(1).await });
+        assert!(timeout(Duration::from_secs(3610), &mut reader.server).await.is_err(), "let go for its window");
+        assert!(memory.is_short());
+        if is_process_short {
+            memory.set_process_short(true);
+        } else {
+            // What waits for it is of the budget from now on.
+            reader.send(1, codec::BasicCancel { consumer_tag: "c".into(), nowait: true }).await;
+        }
+        timeout(Duration::from_secs(61), &mut reader.server).await.unwrap().unwrap();
+        assert_eq!(broker.depth("q"), Some((4, 0)));
+        drop(ahead);
+        waits.await.unwrap();
     }
-    publisher.sync(1).await;
-    let settings = Settings { memory: memory.clone(), ..Settings::default() };
-    let mut reader = Client::connected_with(&broker, settings, 4096).await;
-    reader.open(1).await;
-    reader.consume(1, "q", "c").await;
-    tokio::time::sleep(Duration::from_secs(3600)).await;
-    assert!(!reader.server.is_finished());
-    let mut ahead = memory.share(Work::Publishing);
-    ahead.take(1).await;
-    let waits = tokio::spawn({
-        let memory = memory.clone();
-        async move { memory.share(Work::Publishing).take(1).await }
-    });
-    let begun = Instant::now();
-    (&mut reader.server).await.unwrap();
-    assert!(begun.elapsed() <= Duration::from_secs(60));
-    assert_eq!(broker.depth("q"), Some((4, 0)));
-    drop(ahead);
-    waits.await.unwrap();
 }
 
 /// Each question has an answer that is about as long.
