@@ -4,6 +4,7 @@ mod members;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod unanswered;
 mod upkeep;
 mod view;
 
@@ -29,7 +30,7 @@ pub use self::{
     members::ReconfigureError,
     view::{GroupView, Leadership},
 };
-use self::{upkeep::Upkeep, view::leadership_of};
+use self::{unanswered::Unanswered, upkeep::Upkeep, view::leadership_of};
 use crate::{
     blocking::blocking,
     clock::Clock,
@@ -118,6 +119,10 @@ pub struct Group<M: Machine> {
     snapshot: SnapshotFile,
     pub(crate) store: Arc<Store>,
     leadership: watch::Receiver<Leadership>,
+    /// What others have asked, and openraft has not answered.
+    unanswered: Unanswered,
+    /// After how long a heartbeat or a pre-vote is given up. Its sender has done so long before.
+    stale_after: Duration,
     /// A snapshot that comes in by pieces.
     incoming: Mutex<Incoming>,
     /// Snapshots that are on their way to others.
@@ -192,6 +197,7 @@ impl<M: Machine> Group<M> {
         crate::simulation::Opened { node, group: id, pristine: log.index().is_pristine() }.note();
         let snapshot = store.snapshot(id);
         let outgoing = Outgoing::default();
+        let unanswered = Unanswered::new();
         let begun = async {
             let parts = (machine.clone(), log.clone(), snapshot.clone(), store.pages());
             let host = blocking(move || Host::new(parts.0, parts.1, parts.2, parts.3)).await?;
@@ -199,7 +205,7 @@ impl<M: Machine> Group<M> {
                 Network { group: id, transport: transport.clone(), log: log.clone(), outgoing: outgoing.clone() };
             let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;
             let raft = Arc::new(raft);
-            Self::tick_only_between_votes(&raft, &log);
+            Self::tick_only_while_it_goes_on(&raft, &log, &unanswered);
             // Openraft tells of no members until its task has run, which it has once it answers anything.
             raft.is_initialized().await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(raft)
@@ -226,6 +232,8 @@ impl<M: Machine> Group<M> {
             snapshot,
             store,
             leadership,
+            unanswered,
+            stale_after: timing.election.1.saturating_mul(5),
             incoming,
             outgoing,
             upkeep,
@@ -271,16 +279,23 @@ impl<M: Machine> Group<M> {
         leadership
     }
 
-    /// Stops openraft's ticks while it waits for a vote, which on a full disk has no limit. It takes nothing out of its channel
-    /// meanwhile, and then sends to it itself: were that full of ticks, it would wait for good. Nothing else keeps sending there.
-    fn tick_only_between_votes(raft: &Arc<Raft<Types, Host<M>>>, log: &GroupLog) {
-        let (raft, mut saves_vote) = (Arc::downgrade(raft), log.saves_vote.subscribe());
+    /// Stops openraft's ticks while it waits for a vote, or is stuck, neither of which has a limit. It may take nothing out of its
+    /// channel meanwhile, and then it sends to that itself, or its worker does: were that full of ticks, it would wait for good.
+    /// And one that is stuck is given no heartbeats, so it would ask for pre-votes beside a leader that is well.
+    fn tick_only_while_it_goes_on(raft: &Arc<Raft<Types, Host<M>>>, log: &GroupLog, unanswered: &Unanswered) {
+        let (raft, mut saves_vote, mut count) = (Arc::downgrade(raft), log.saves_vote.subscribe(), unanswered.watch());
         // One may be under way already.
         saves_vote.mark_changed();
         task::spawn(async move {
-            while saves_vote.changed().await.is_ok() {
-                let Some(raft) = raft.upgrade() else { break };
-                let waits = *saves_vote.borrow_and_update();
+            loop {
+                let changed = tokio::select! {
+                    biased;
+                    changed = saves_vote.changed() => changed,
+                    changed = count.changed() => changed,
+                };
+                let (Ok(()), Some(raft)) = (changed, raft.upgrade()) else { break };
+                let is_stuck = *count.borrow_and_update() >= unanswered::MOST;
+                let waits = *saves_vote.borrow_and_update() || is_stuck;
                 raft.runtime_config().tick(!waits);
             }
         });

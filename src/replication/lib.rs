@@ -13,6 +13,7 @@
 //! | `group.rs` | [`Group`]: one replica of one shard, and all that may be asked of it |
 //! | `group/view.rs`, `group/members.rs` | what it knows of its group; how the members are changed |
 //! | `group/requests.rs`, `group/upkeep.rs` | what other replicas ask of it; how its log is kept short |
+//! | `group/unanswered.rs` | how many of their requests openraft is given while it answers none |
 //! | `archived.rs`, `refill.rs` | what an archive takes of a replica, and what a new one is made of from it, or from a replica |
 //! | `left.rs` | what is left of a group that never has a majority again |
 //! | `machine.rs` | [`Machine`]: what is replicated; how entries reach it, how it is saved and restored |

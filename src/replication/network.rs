@@ -220,7 +220,7 @@ impl Connection {
 }
 
 /// How long so many bytes may take.
-fn time_for(bytes: usize) -> Duration {
+pub(crate) fn time_for(bytes: usize) -> Duration {
     CHUNK_TIMEOUT * u32::try_from(bytes.div_ceil(CHUNK)).unwrap_or(u32::MAX).max(1)
 }
 

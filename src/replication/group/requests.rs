@@ -7,10 +7,11 @@ use ferrymq_journal::DiskFile;
 use ferrymq_wire::{Reader, Write as _};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
-use super::Group;
+use super::{Group, unanswered};
 use crate::{
     blocking::blocking,
     codec,
+    election::VOTE_TIMEOUT,
     incoming::{self, Incoming},
     log::KeptEntry,
     machine::Machine,
@@ -25,37 +26,56 @@ impl<M: Machine> Group<M> {
     ///
     /// # Errors
     ///
-    /// A sentence: it cannot be read, or this replica has stopped.
+    /// A sentence: it cannot be read, this replica has stopped, or it has no answer for longer than its sender waits.
     pub async fn handle(&self, request: Bytes) -> Result<Bytes, String> {
+        let (raft, bytes) = (self.raft.clone(), request.len());
         let mut from = Reader::new(request);
         let text = |error: ferrymq_wire::Malformed| error.to_string();
         match from.u8("request").map_err(text)? {
             network::APPEND => {
                 let request = codec::take_append(&mut from).map_err(text)?;
-                let response = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+                let (term, is_heartbeat) = (request.vote.leader_id.term, request.entries.is_empty());
+                let append = async move { raft.append_entries(request).await.map_err(|error| error.to_string()) };
+                let response = if is_heartbeat {
+                    self.unanswered.ask(Some(term), self.stale_after, append).await?
+                } else {
+                    // Entries do not wait for heartbeats: they may make the room that is waited for. They come one request at a
+                    // time. But openraft takes none while it saves a vote, and each copy that is sent again would be kept.
+                    let mut saves_vote = self.log.saves_vote.subscribe();
+                    let append = async move {
+                        // It fails only without a sender, and the log has one.
+                        let _ = saves_vote.wait_for(|saves| !*saves).await;
+                        append.await
+                    };
+                    unanswered::within(network::time_for(bytes), append).await?
+                };
                 Ok(codec::append_response(&response))
             }
             network::VOTE => {
                 let request = codec::take_vote_request(&mut from).map_err(text)?;
                 self.may_vote_for(&request)?;
-                let asked = request.vote;
-                let response = self.raft.vote(request).await.map_err(|error| error.to_string())?;
-                if !response.vote_granted {
-                    self.log.patience.refused(asked);
-                }
-                Ok(codec::vote_response(&response))
+                let (asked, patience) = (request.vote, self.log.patience.clone());
+                let vote = async move {
+                    let response = raft.vote(request).await.map_err(|error| error.to_string())?;
+                    if !response.vote_granted {
+                        patience.refused(asked);
+                    }
+                    Ok::<_, String>(codec::vote_response(&response))
+                };
+                self.unanswered.ask(None, VOTE_TIMEOUT, vote).await
             }
             network::PRE_VOTE => {
                 let request = codec::take_vote_request(&mut from).map_err(text)?;
                 self.may_vote_for(&request)?;
-                let response = self.raft.pre_vote(request).await.map_err(|error| error.to_string())?;
+                let pre_vote = async move { raft.pre_vote(request).await.map_err(|error| error.to_string()) };
+                let response = self.unanswered.ask(None, self.stale_after, pre_vote).await?;
                 // Only now: the request may have waited behind the sync of a vote.
                 self.log.patience.allow_next_term().map_err(|error| error.to_string())?;
                 Ok(codec::vote_response(&response))
             }
             network::TRANSFER => {
                 let request = codec::take_transfer(&mut from).map_err(text)?;
-                let response = self.raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
+                let response = raft.handle_transfer_leader(request).await.map_err(|error| error.to_string())?;
                 Ok(Bytes::from(vec![u8::from(response.is_ok())]))
             }
             network::SNAPSHOT => self.take_snapshot(from).await,

@@ -2,14 +2,23 @@
 
 use std::{path::PathBuf, pin::pin};
 
+use bytes::BytesMut;
 use ferrymq_journal::Options;
 use ferrymq_testkit::SimulatedDisk;
-use futures::future::BoxFuture;
-use openraft::raft::VoteRequest;
-use tokio::time::timeout;
+use ferrymq_wire::Write as _;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join_all},
+};
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use tokio::{sync::oneshot, task::coop::unconstrained, time::timeout};
 
-use super::*;
-use crate::{Applied, Lane, State, StateReader, TransportError, types::vote};
+use super::{unanswered::MOST, *};
+use crate::{
+    Applied, Lane, State, StateReader, TransportError,
+    network::APPEND,
+    types::{Entry, Payload, log_id, vote},
+};
 
 /// Keeps nothing, and reaches nobody.
 struct Nothing;
@@ -41,22 +50,133 @@ impl Transport for Nothing {
     }
 }
 
+const IN_TIME: Duration = Duration::from_secs(10);
+/// The last entry that [`entries`] has.
+const LAST: u64 = 7;
+
+/// It ticks every two milliseconds, and gives up a heartbeat after 300.
+async fn open(disk: &SimulatedDisk, defaults: Config) -> Arc<Group<Nothing>> {
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let store = Arc::new(Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap());
+    let [heartbeat, least, most] = [10, 30, 60].map(Duration::from_millis);
+    let timing = Timing { heartbeat, election: (least, most), ..Timing::default() };
+    Group::open_with(7, 1, store, Arc::new(Nothing), Arc::new(Mutex::new(Nothing)), timing, defaults).await.unwrap()
+}
+
+fn encoded(request: &AppendEntriesRequest<Types>) -> Bytes {
+    let mut out = BytesMut::new();
+    out.write_u8(APPEND);
+    codec::put_append(&mut out, request);
+    out.freeze()
+}
+
+/// Node 2 leads in term 1, and sends its log up to this entry.
+fn entries(last: u64) -> Bytes {
+    entries_with_commit(last, None)
+}
+
+fn entries_with_commit(last: u64, committed: Option<u64>) -> Bytes {
+    let leader_commit = committed.map(|index| log_id(1, index));
+    let entries = (0..=last).map(|index| Entry { log_id: log_id(1, index), payload: Payload::Blank }).collect();
+    encoded(&AppendEntriesRequest { vote: vote(1, 2, true), prev_log_id: None, entries, leader_commit })
+}
+
+fn heartbeat(term: u64, committed: u64) -> Bytes {
+    let (prev_log_id, leader_commit) = (Some(log_id(1, LAST)), Some(log_id(1, committed)));
+    encoded(&AppendEntriesRequest { vote: vote(term, 2, true), prev_log_id, entries: Vec::new(), leader_commit })
+}
+
+#[tokio::test]
+async fn heartbeats_behind_a_disk_that_takes_nothing_end_and_only_so_many_are_kept_but_a_new_leader_is_heard() {
+    let disk = SimulatedDisk::new(1);
+    let group = open(&disk, Config::default()).await;
+    group.handle(entries(0)).await.unwrap();
+
+    disk.hold_syncs();
+    let answer = group.handle(entries(LAST)).now_or_never();
+    let many = timeout(IN_TIME, join_all((0..MOST).map(|_| group.handle(heartbeat(1, 0))))).await;
+    let one_more = timeout(IN_TIME, group.handle(heartbeat(1, LAST))).await;
+    let applied = group.applied();
+    let mut saves_vote = group.log.saves_vote.subscribe();
+    let _ = group.handle(heartbeat(2, 0)).now_or_never();
+    let is_heard = timeout(IN_TIME, saves_vote.wait_for(|saves| *saves)).await.is_ok();
+    disk.release_syncs();
+
+    assert!(answer.is_none());
+    assert!(many.expect("they would take up their link").iter().all(Result::is_err));
+    assert!(one_more.unwrap().is_err());
+    assert_eq!(applied, 0, "openraft has not got the one that was too many");
+    assert!(is_heard);
+    timeout(IN_TIME, group.handle(entries(LAST))).await.unwrap().expect("it answers again");
+    group.stop().await;
+}
+
+/// A purge among them may be what gives a full disk room.
+#[tokio::test]
+async fn entries_are_applied_also_behind_more_heartbeats_than_are_kept() {
+    let disk = SimulatedDisk::new(1);
+    let group = open(&disk, Config::default()).await;
+    group.handle(entries(0)).await.unwrap();
+
+    disk.hold_syncs();
+    let _ = group.handle(entries(LAST)).now_or_never();
+    let many = timeout(IN_TIME, join_all((0..MOST).map(|_| group.handle(heartbeat(1, 0))))).await;
+    // So many timers may have used up this task's turn: nothing would be sent then.
+    let _ = unconstrained(group.handle(entries_with_commit(LAST + 1, Some(LAST + 1)))).now_or_never();
+    let applied = group.raft.wait(Some(IN_TIME)).applied_index(Some(LAST + 1), "the entries that came last").await;
+    disk.release_syncs();
+
+    assert!(many.is_ok());
+    applied.unwrap();
+    group.stop().await;
+}
+
+#[tokio::test]
+async fn entries_that_are_given_up_behind_a_vote_are_not_kept() {
+    let disk = SimulatedDisk::new(1);
+    let group = open(&disk, Config::default()).await;
+
+    disk.hold_syncs();
+    let mut saves_vote = group.log.saves_vote.subscribe();
+    let _ = group.handle(entries(0)).now_or_never();
+    let waits = timeout(IN_TIME, saves_vote.wait_for(|saves| *saves)).await.is_ok();
+    let _ = group.handle(entries(LAST)).now_or_never();
+    disk.release_syncs();
+
+    assert!(waits);
+    timeout(IN_TIME, group.handle(entries(0))).await.unwrap().unwrap();
+    assert_eq!(group.log.index().last(), Some(log_id(1, 0)));
+    group.stop().await;
+}
+
+#[tokio::test]
+async fn a_replica_goes_on_whose_worker_has_waited_for_more_ticks_than_openraft_has_room_for() {
+    let defaults =
+        Config { notification_channel_size: Some(64), state_machine_channel_size: Some(1), ..Config::default() };
+    let group = open(&SimulatedDisk::new(1), defaults).await;
+    group.handle(entries(LAST)).await.unwrap();
+
+    // As for a read of the disk.
+    let (end, ended) = oneshot::channel::<()>();
+    group.raft.external_state_machine_request(move |_| Box::pin(ended.map(drop))).await.unwrap();
+    let heartbeats = (0..).take(2 * MOST).map(|at: u64| group.handle(heartbeat(1, at.min(LAST))));
+    let answers = timeout(IN_TIME, join_all(heartbeats)).await.unwrap();
+    assert!(answers.iter().any(Result::is_err));
+    end.send(()).unwrap();
+    timeout(IN_TIME, group.handle(entries(LAST))).await.unwrap().unwrap();
+    group.stop().await;
+}
+
 #[tokio::test]
 async fn a_replica_goes_on_whose_vote_has_waited_for_more_ticks_than_openraft_has_room_for() {
     let disk = SimulatedDisk::new(1);
-    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
-    let store = Arc::new(Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap());
-    // A tick every two milliseconds.
-    let timing = Timing { heartbeat: Duration::from_millis(10), ..Timing::default() };
-    let defaults = Config { notification_channel_size: Some(32), ..Config::default() };
-    let machine = Arc::new(Mutex::new(Nothing));
-    let group = Group::open_with(7, 1, store, Arc::new(Nothing), machine, timing, defaults).await.unwrap();
+    let group = open(&disk, Config { notification_channel_size: Some(32), ..Config::default() }).await;
 
     disk.hold_syncs();
     let mut answer = pin!(group.raft.vote(VoteRequest::new(vote(1, 2, false), None)));
     let waits = timeout(Duration::from_millis(500), &mut answer).await.is_err();
     disk.release_syncs();
     assert!(waits);
-    assert!(timeout(Duration::from_secs(10), answer).await.unwrap().unwrap().vote_granted);
+    assert!(timeout(IN_TIME, answer).await.unwrap().unwrap().vote_granted);
     group.stop().await;
 }
