@@ -513,7 +513,7 @@ impl SessionPort for Session {
         }
         // A queue that goes while this waits says so, and what was for it is routed anew.
         self.node.until_room(queues.iter().map(|(_, shard)| *shard)).await;
-        self.node.put_message(&message, &queues, &self.publisher, (tag, room)).await;
+        self.node.put_message((&message, partition), &queues, &self.publisher, (tag, room)).await;
         permit.forget();
         Ok(Published::Routed)
     }

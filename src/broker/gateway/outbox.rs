@@ -554,7 +554,8 @@ mod tests {
 
     #[test]
     fn who_waits_for_a_message_counts_and_a_session_once_for_those_in_a_row() {
-        let by = |publisher| vec![Waiter::Published { queue: QueueId::MIN, publisher, tag: None, room: 1 }];
+        let by =
+            |publisher| vec![Waiter::Published { queue: QueueId::MIN, publisher, tag: None, room: 1, partition: None }];
         let same = publisher();
         let (of_one, of_many) = (counted_for(|| by(same.clone())), counted_for(|| by(publisher())));
         assert!((size_of::<Waiter>()..120).contains(&of_one), "{of_one}");
@@ -566,8 +567,8 @@ mod tests {
         // Five of them are in this shard.
         let queues: Vec<(QueueId, u32)> = (1..=500).filter_map(QueueId::new).zip((0..100).cycle()).collect();
         let counted = counted_for(|| {
-            let several =
-                Arc::new(Several::new(queues.iter().map(|(queue, _)| *queue).collect(), publisher(), None, 1));
+            let numbers = queues.iter().map(|(queue, _)| *queue).collect();
+            let several = Arc::new(Several::new(numbers, publisher(), None, 1, None));
             let here = (0..queues.len()).filter(|copy| queues[*copy].1 == 1);
             here.map(|copy| several.waiter(queues[copy], &queues[..copy])).collect()
         });

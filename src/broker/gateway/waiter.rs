@@ -45,13 +45,15 @@ pub(crate) struct Several {
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) tag: Option<Tag>,
     pub(crate) room: u32,
+    /// The partition that its publisher named.
+    pub(crate) partition: Option<u32>,
 }
 
 /// Who is told.
 #[derive(Debug)]
 pub(crate) enum Waiter {
     /// A publisher: its message is in its only queue.
-    Published { queue: QueueId, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32 },
+    Published { queue: QueueId, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32, partition: Option<u32> },
     /// A publisher: its message is in one of its queues. What all copies share counts with the first in each shard: any of
     /// these may be the one that keeps it for long.
     PublishedToOneOf { queue: QueueId, several: Arc<Several>, is_first: bool },
@@ -88,10 +90,16 @@ impl Waiters {
 }
 
 impl Several {
-    pub(crate) fn new(queues: Vec<QueueId>, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32) -> Self {
+    pub(crate) fn new(
+        queues: Vec<QueueId>,
+        publisher: Arc<Publisher>,
+        tag: Option<Tag>,
+        room: u32,
+        partition: Option<u32>,
+    ) -> Self {
         let (left, kept, refused) = (AtomicUsize::new(queues.len()), AtomicBool::default(), AtomicBool::default());
         let listed = AtomicUsize::new(queues.len());
-        Self { queues: Mutex::new(queues), listed, left, kept, refused, publisher, tag, room }
+        Self { queues: Mutex::new(queues), listed, left, kept, refused, publisher, tag, room, partition }
     }
 
     /// Who waits for its copy for a queue in a shard, which is put behind those for the queues `before`.
@@ -154,8 +162,8 @@ pub(crate) fn missed(waiters: Vec<Waiter>, commands: Bytes, gone: &[QueueId]) ->
     let (mut missed, mut others): (Vec<Missed>, Vec<Waiter>) = (Vec::new(), Vec::new());
     for waiter in waiters {
         let (queue, several) = match waiter {
-            Waiter::Published { queue, publisher, tag, room } if gone.contains(&queue) => {
-                (queue, Arc::new(Several::new(vec![queue], publisher, tag, room)))
+            Waiter::Published { queue, publisher, tag, room, partition } if gone.contains(&queue) => {
+                (queue, Arc::new(Several::new(vec![queue], publisher, tag, room, partition)))
             }
             Waiter::PublishedToOneOf { queue, several, .. } if gone.contains(&queue) => (queue, several),
             other => {
@@ -278,7 +286,7 @@ mod tests {
         for (sequence, (queue, text)) in (1..).zip([(gone, "a"), (there, "b"), (gone, "c")]) {
             commands.enqueue(queue, &message(text));
             let tag = Some(Tag { channel: 1, sequence });
-            waiters.push(Waiter::Published { queue, publisher: publisher.clone(), tag, room: 1 });
+            waiters.push(Waiter::Published { queue, publisher: publisher.clone(), tag, room: 1, partition: None });
         }
         let (missed, others) = missed(waiters, commands.take(), &[gone]);
         let found: Vec<(Option<u64>, &[u8])> =
@@ -292,7 +300,7 @@ mod tests {
         let queues: Vec<QueueId> = (1..=100).filter_map(QueueId::new).collect();
         let (publisher, _sender, _events) = publisher();
         let several = ["a", "b"].map(|text| {
-            let several = Several::new(queues.clone(), publisher.clone(), None, 1);
+            let several = Several::new(queues.clone(), publisher.clone(), None, 1, None);
             (message(text), Arc::new(several))
         });
         let (mut commands, mut waiters) = (CommandWriter::default(), Vec::new());
@@ -320,7 +328,7 @@ mod tests {
             let (publisher, _sender, mut events) = publisher();
             let tag = Some(Tag { channel: 1, sequence: 7 });
             let queues = [QueueId::MIN, QueueId::MAX];
-            let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
+            let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1, None));
             assert_eq!(several.goes_to(vec![(QueueId::MIN, 1)]), [], "it went there before");
             for (queue, outcome) in queues.into_iter().zip(outcomes) {
                 complete(vec![several.waiter((queue, 1), &[])], outcome, &Consumers::default());
@@ -335,7 +343,7 @@ mod tests {
         for refused_first in [true, false] {
             let (publisher, _sender, mut events) = publisher();
             let (tag, queues) = (Some(Tag { channel: 1, sequence: 7 }), [QueueId::MIN, QueueId::MAX]);
-            let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1));
+            let several = Arc::new(Several::new(queues.to_vec(), publisher, tag, 1, None));
             let [lost, kept] = queues.map(|queue| vec![several.waiter((queue, 1), &[])]);
             let consumers = Consumers::default();
             if refused_first {

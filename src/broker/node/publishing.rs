@@ -16,20 +16,20 @@ use crate::{
 
 impl Inner {
     /// Puts a message into queues, of which there is at least one. Each gets a copy, once there is room for it: a large message
-    /// for many queues would take all memory otherwise.
+    /// for many queues would take all memory otherwise. The partition that its publisher named is kept, as it may be routed anew.
     pub(crate) async fn put_message(
         &self,
-        message: &Message,
+        (message, partition): (&Message, Option<u32>),
         queues: &[(QueueId, u32)],
         publisher: &Arc<Publisher>,
         (tag, room): (Option<Tag>, u32),
     ) {
         if let [(queue, shard)] = *queues {
-            let waiter = Waiter::Published { queue, publisher: publisher.clone(), tag, room };
+            let waiter = Waiter::Published { queue, publisher: publisher.clone(), tag, room, partition };
             return self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
         }
         let numbers = queues.iter().map(|(queue, _)| *queue).collect();
-        let several = Arc::new(Several::new(numbers, publisher.clone(), tag, room));
+        let several = Arc::new(Several::new(numbers, publisher.clone(), tag, room, partition));
         for (copy, (queue, shard)) in queues.iter().copied().enumerate() {
             self.until_room(std::iter::once(shard)).await;
             let waiter = several.waiter((queue, shard), &queues[..copy]);
@@ -64,17 +64,19 @@ impl Inner {
         });
     }
 
-    /// The queues that a message goes to now that some of them are gone, where that is known. It is in one partition at most.
+    /// The queues that a message goes to now that some are gone; nothing where it is refused. It is in one partition at most,
+    /// and in no other than the one that it names.
     async fn queues_now(
         &self,
         several: &Several,
         gone: &HashSet<QueueId>,
         message: &Message,
     ) -> Option<Vec<(QueueId, u32)>> {
-        // Its partition, where it had one that is gone, is that of its key.
+        // Its partition, where it had one that is gone and names none, is that of its key.
         let (key, turn, went_to) = (message.routing_key.as_str(), AtomicU32::new(0), several.went_to_beside(gone));
         let (host, exchange) = (several.publisher.virtual_host.as_str(), message.exchange.as_str());
-        let routed = self.catalogue(|catalogue| match catalogue.route((host, exchange, key), None, &turn) {
+        let named = several.partition;
+        let routed = self.catalogue(|catalogue| match catalogue.route((host, exchange, key), named, &turn) {
             Routed::To(queues) if catalogue.has_partition_among(host, exchange, &went_to) => {
                 Routed::To(queues.without_partition())
             }
@@ -82,7 +84,9 @@ impl Inner {
         });
         match routed.ok()? {
             Routed::To(queues) => queues.find(key).await,
-            _ => Some(Vec::new()),
+            // As it would be refused if it came now.
+            Routed::NoPartition { .. } => None,
+            Routed::NoExchange | Routed::Internal => Some(Vec::new()),
         }
     }
 }

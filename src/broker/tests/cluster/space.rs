@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use ferrymq_broker::{Node, Settings};
-use ferrymq_core::{BindingDeclaration, ExchangeName, Message, QueueName, RoutingKey, Session as _};
+use ferrymq_broker::{Node, QueueInTopic, Settings, Topic, TopicLog};
+use ferrymq_core::{
+    BindingDeclaration, Confirmation, Event, ExchangeKind, ExchangeName, LogDeclaration, Message, QueueName,
+    RoutingKey, Session as _, Tag,
+};
 use ferrymq_testkit::SimulatedDisk;
 use futures::FutureExt as _;
 use tokio::{net::TcpListener, task::coop::unconstrained};
@@ -199,6 +202,60 @@ async fn a_message_that_is_routed_anew_comes_to_more_queues_than_there_is_room_f
         }
         assert!(waits.await.is_ok());
         assert_eq!(first.receive(25).await.len(), 25);
+    })
+    .await;
+}
+
+/// What the publisher is told of a message without a key that names the second of two partitions, which is deleted while the
+/// message waits for room; and how many messages the first one has then.
+async fn named_partition_goes(queues: &[&str], is_made_again: bool) -> (Confirmation, u64) {
+    let disk = SimulatedDisk::new(1);
+    let cluster = alone_on(&disk, 4 * MIB).await;
+    let bound = |name: &&str| QueueInTopic { name: (*name).into(), routing_keys: vec![String::new()] };
+    let topic = || Topic {
+        virtual_host: "/".into(),
+        name: "orders".into(),
+        owner_name: "o".into(),
+        owner_uid: "o".into(),
+        adopt: true,
+        kind: ExchangeKind::Fanout,
+        mirrors: None,
+        bindings: Vec::new(),
+        queues: queues.iter().map(bound).collect(),
+        log: Some(TopicLog { partitions: 2.try_into().unwrap(), retention: LogDeclaration::default() }),
+    };
+    cluster.node(0).declare_topic(topic(), None).await.unwrap();
+    let (mut first, mut second) = (cluster.client(0).await, cluster.client(0).await);
+    disk.hold_syncs();
+    first.publish("orders-1", &"x".repeat(3 << 20)).await;
+    let named = Message { exchange: ExchangeName::new("orders").unwrap(), ..message("", "m") };
+    let tag = Tag { channel: 1, sequence: 1 };
+    let mut waits = Box::pin(unconstrained(second.session.publish(named, Some(1), Some(tag))));
+    let has_waited = waits.as_mut().now_or_never().is_none();
+    disk.release_syncs();
+    assert!(has_waited);
+    first.all_confirmed().await;
+    first.session.delete_queue(&QueueName::new("orders-1").unwrap(), false, false).await.unwrap();
+    if is_made_again {
+        cluster.node(0).declare_topic(topic(), None).await.unwrap();
+    }
+    assert!(waits.await.is_ok());
+    let told = loop {
+        if let Event::Confirms { confirms, .. } = second.events.recv().await.unwrap() {
+            break confirms[0].1;
+        }
+    };
+    if is_made_again {
+        assert_eq!(first.messages("orders-1").await, Ok(1));
+    }
+    (told, first.messages("orders-0").await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_routed_anew_comes_to_no_other_partition_than_it_names() {
+    in_time(async {
+        assert_eq!(named_partition_goes(&[], false).await, (Confirmation::Rejected, 0));
+        assert_eq!(named_partition_goes(&["paid"], true).await, (Confirmation::Stored, 0));
     })
     .await;
 }
