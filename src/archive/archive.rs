@@ -526,7 +526,9 @@ impl Archive {
         format!("{}/removed/{name}.{made_for}", self.cluster)
     }
 
-    fn folder_of(&self, group: u32) -> String {
+    /// The name of the folder that has all of a shard.
+    #[must_use]
+    pub fn folder_of(&self, group: u32) -> String {
         format!("{}/shards/{group:010}", self.cluster)
     }
 

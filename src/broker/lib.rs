@@ -46,7 +46,7 @@ mod shard;
 
 pub use archiving::{
     ArchiveFigures, ArchiveOpener, Archiving, BackupState, BackupView, LAG_BOUNDS as ARCHIVE_LAG_BOUNDS, RestoreTarget,
-    SourceError,
+    SourceError, absent_shards,
 };
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
 pub use ferrymq_replication::Timing;

@@ -44,7 +44,7 @@ mod verify;
 
 pub use archives::{ArchiveOpenError, open_archive};
 pub use ferrymq_amqp::check_publish;
-pub use ferrymq_broker::{DataProblem, DataReport, FileReport, VerifyError};
+pub use ferrymq_broker::{DataProblem, DataReport, FileReport, VerifyError, absent_shards};
 pub use ferrymq_core::RoutingKey;
 pub use metrics::sample_metrics;
 pub use start::{Running, StartError, read_configuration, start};

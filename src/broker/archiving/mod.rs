@@ -25,6 +25,7 @@
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
+//! | `source/absent.rs` | the shards that a restore needs, and of which an archive has nothing |
 //! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
@@ -64,8 +65,8 @@ pub(crate) use job::{BackupStep, Jobs, ShardBackup};
 pub(crate) use prune::prune;
 pub(crate) use reading::{read_patiently, read_to_restore};
 pub(crate) use replay::{Replay, ReplayError};
-pub use source::RestoreTarget;
 pub(crate) use source::{Found, base_before, find_in};
+pub use source::{RestoreTarget, absent_shards};
 pub use source_error::SourceError;
 
 /// How long it may take to open an archive.

@@ -388,6 +388,26 @@ async fn an_earlier_cluster_is_not_verified_in_the_place_of_one_whose_record_can
 }
 
 #[tokio::test]
+async fn an_archive_is_not_whole_from_which_a_folder_is_gone_that_no_backup_has() {
+    let archived = Archived::new();
+    let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+    let archive = Archive::new(destination, CLUSTER, None);
+    let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
+    archive.put_cluster(&record).await.unwrap();
+    for group in [0, 1] {
+        let entries = vec![Entry { term: 1, time: 0, command: None }];
+        archive.put_log(LogPart { group, first: 0, term_before: 0, entries }).await.unwrap();
+    }
+    let line = format!("backup verify --archive {}", archived.path("archive").display());
+    assert_eq!(typed(&line).await.unwrap().exit_code, 0);
+    let catalogue = archive.folder_of(0);
+    fs::remove_dir_all(archived.path("archive").join(&catalogue)).unwrap();
+    let verify = typed(&line).await.unwrap();
+    assert_eq!(verify.exit_code, 1, "{}", verify.text);
+    assert!(verify.text.contains(&format!("missing  {catalogue}  nothing of the catalogue")), "{}", verify.text);
+}
+
+#[tokio::test]
 async fn who_restores_a_namespace_is_told_to_name_the_cluster_in_it() {
     let archived = Archived::new();
     let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();

@@ -72,6 +72,15 @@ pub enum BackupError {
         /// Their folders.
         there: Vec<String>,
     },
+    /// The catalogue cannot be replayed, though no object of it was found to be wrong.
+    #[error(
+        "all that was read is as it was written, but it is not known whether all shards are there ({why}); where a cluster \
+         writes into this archive, or prunes it, verify it again first"
+    )]
+    ShardsUnknown {
+        /// What a restore would say.
+        why: String,
+    },
     /// There is no backup of this name.
     #[error(
         "the archive of {cluster} has no backup {name}; it has {}",

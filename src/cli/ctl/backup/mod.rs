@@ -9,7 +9,7 @@
 //! | `verify.rs`, `checker.rs`, `joined.rs`, `findings.rs` | every object is read; the log goes on without a hole; what is wrong |
 //! | `times.rs` | moments, as they are typed and shown |
 //!
-//! Invariants: nothing in the archive is changed; one or two objects are in memory at a time.
+//! Invariants: nothing in the archive is changed; one or two objects are in memory at a time, or the catalogue.
 
 mod arguments;
 mod checker;

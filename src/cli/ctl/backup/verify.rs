@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_archive::{Archive, ArchiveError, Backup, ShardCut, Trouble};
+use ferrymq_server::absent_shards;
 
 use super::{
     BackupError,
@@ -11,7 +12,7 @@ use super::{
     inspect,
     joined::Gaps,
 };
-use crate::{ctl::Answer, table::Table};
+use crate::{ctl::Answer, table::Table, told::told};
 
 /// The shard that every cluster has.
 const CATALOGUE: u32 = 0;
@@ -28,6 +29,7 @@ pub(super) async fn run(archive: Archive, backup: Option<&str>) -> Result<Answer
         }
         None => {
             everything(&mut checker).await?;
+            absent(&mut checker).await?;
             format!("the archive of {cluster}")
         }
     };
@@ -70,6 +72,25 @@ async fn everything(checker: &mut Checker) -> Result<(), ArchiveError> {
     let groups: BTreeSet<u32> = groups.into_iter().chain(cuts.keys().copied()).collect();
     for group in groups {
         shard(checker, group, &cuts.remove(&group).unwrap_or_default()).await?;
+    }
+    Ok(())
+}
+
+/// Shards of which nothing is there, so that no listing has them: only the catalogue knows of them.
+async fn absent(checker: &mut Checker) -> Result<(), BackupError> {
+    let found = Box::pin(absent_shards(&checker.archive)).await;
+    let groups = match found {
+        Ok(groups) => groups,
+        // It is not whole in any case, and what was found may be why.
+        Err(_) if !checker.findings.is_empty() => return Ok(()),
+        Err(error) => return Err(BackupError::ShardsUnknown { why: told(&error) }),
+    };
+    for group in groups {
+        let why = match group {
+            CATALOGUE => "nothing of the catalogue is there: it is gone, or not archived yet".to_owned(),
+            _ => format!("nothing of shard {group} is there, which has queues: it is gone, or not archived yet"),
+        };
+        checker.findings.push(Finding::missing(&checker.archive.folder_of(group), why));
     }
     Ok(())
 }
