@@ -49,6 +49,16 @@ impl Cluster<'_> {
                  cluster's folder in --data-dir to begin anew without its messages"
                     .to_owned(),
             ),
+            Step::SetAside(sets) => {
+                let places: Vec<_> = sets.iter().map(|(ordinal, set)| format!("{}-{ordinal}/{set}", self.name)).collect();
+                let message = format!(
+                    "no broker has data to go on with, and what was set aside in the cluster's folder in --data-dir may be \
+                     the only copy: {}; stop, and put the folder back undamaged, or start with another --data-dir to begin \
+                     anew without its messages",
+                    places.join(", ")
+                );
+                (false, Reason::DataLost, message)
+            }
             Step::Foreign(ordinals) => {
                 let names: Vec<_> = ordinals.iter().map(|ordinal| format!("{}-{ordinal}", self.name)).collect();
                 let message = format!(
@@ -259,5 +269,8 @@ mod tests {
         let told = conditions(&[None], None, Step::DataLost);
         assert_eq!(told[0].0, Reason::DataLost);
         assert!(told[0].1.contains("--data-dir"));
+        let told = conditions(&[None], None, Step::SetAside(vec![(0, "damaged-7".to_owned())]));
+        assert_eq!(told[0].0, Reason::DataLost);
+        assert!(told[0].1.contains("orders-0/damaged-7") && !told[0].1.contains("remove"), "{}", told[0].1);
     }
 }

@@ -75,6 +75,8 @@ pub(super) enum Step {
     Agreed,
     /// The data of all brokers is gone.
     DataLost,
+    /// No broker has data to go on with, and some have set theirs aside: which ones, and in which of their directories.
+    SetAside(Vec<(u32, String)>),
     /// Brokers have data of another cluster: which ones.
     Foreign(Vec<u32>),
 }
@@ -92,8 +94,11 @@ pub(super) fn next(record: Option<&Record>, nodes: &[Option<NodeStatus>], defaul
         return Step::Foreign(foreign);
     }
     let all_answer = answers.len() == nodes.len();
+    // They look empty, and may have the only copy of a cluster. Once another one filled them, they would say that it may go.
+    let set_aside: Vec<_> = answers.iter().filter_map(|node| Some((node.ordinal, node.set_aside.clone()?))).collect();
     let Some(record) = record else {
         return match nodes.iter().cloned().collect::<Option<Vec<_>>>() {
+            Some(_) if !set_aside.is_empty() => Step::SetAside(set_aside),
             Some(nodes) => Step::Record(Record::new(nodes.iter().map(member).collect(), default_mirrors)),
             None => Step::Wait,
         };
@@ -112,6 +117,7 @@ pub(super) fn next(record: Option<&Record>, nodes: &[Option<NodeStatus>], defaul
     let same = |member: &Member| answers.iter().any(|node| node.ordinal == member.ordinal && node.uuid == member.uuid);
     match record {
         Record { formed: false, members, .. } if members.iter().all(same) => Step::Form,
+        _ if !set_aside.is_empty() => Step::SetAside(set_aside),
         _ => Step::DataLost,
     }
 }
@@ -181,6 +187,16 @@ mod tests {
         assert_eq!(next(Some(&record(true)), &[Some(unformed(0)), Some(unformed(1))], 2), Step::DataLost);
         let other = NodeStatus { uuid: "another".to_owned(), ..unformed(1) };
         assert_eq!(next(Some(&record(false)), &[Some(unformed(0)), Some(other)], 2), Step::DataLost);
+    }
+
+    #[test]
+    fn nothing_is_formed_over_what_was_set_aside_and_that_is_not_called_gone() {
+        let damaged = NodeStatus { uuid: "another".to_owned(), set_aside: Some("damaged-7".to_owned()), ..unformed(1) };
+        let nodes = [Some(unformed(0)), Some(damaged.clone())];
+        for record in [None, Some(record(false)), Some(record(true))] {
+            assert_eq!(next(record.as_ref(), &nodes, 2), Step::SetAside(vec![(1, "damaged-7".to_owned())]));
+        }
+        assert_eq!(next(Some(&record(true)), &[Some(of_cluster(0, "c")), Some(damaged)], 2), Step::Formed);
     }
 
     #[test]

@@ -191,7 +191,9 @@ impl Reconciler {
                     self.formed()?;
                     return Ok((Step::Formed, None));
                 }
-                Step::Formed | Step::Wait | Step::DataLost | Step::Foreign(_) => return Ok((step, None)),
+                Step::Formed | Step::Wait | Step::DataLost | Step::SetAside(_) | Step::Foreign(_) => {
+                    return Ok((step, None));
+                }
             }
         }
     }
