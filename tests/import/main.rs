@@ -363,6 +363,22 @@ async fn a_quorum_queue_without_a_leader_is_not_taken_for_empty() {
 }
 
 #[tokio::test]
+async fn a_copy_that_goes_on_does_not_take_messages_that_come_late_for_a_changed_queue() {
+    let (rabbit, home) = (Rabbit::with("lagging"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "paid", "classic").await;
+    goods::put(&channel, "paid", 0..10).await;
+    let wire = Wire::lagging(&rabbit.uri());
+    let import = Import::new(&rabbit, &home).from(&wire.uri(&rabbit.uri()));
+    // The second time all of them are on their way, and none is counted as ready.
+    for _ in 0..2 {
+        let end = import.succeeds(&["--copy", "--verify"]);
+        assert_eq!(row(&end, "paid"), ["10", "10", "10", "0", "10", "yes"], "{end}");
+    }
+}
+
+#[tokio::test]
 async fn a_move_does_not_end_well_where_a_queue_that_was_moved_gets_more_while_another_is() {
     let (rabbit, home) = (Rabbit::with("refilled"), Home::with(&small_shop()));
     let _dev = home.start();

@@ -13,6 +13,7 @@ use std::{
 /// Types of frames.
 const METHOD: u8 = 1;
 const HEADER: u8 = 2;
+const BODY: u8 = 3;
 /// The last byte of each.
 const END: u8 = 0xce;
 
@@ -39,6 +40,11 @@ impl Wire {
     /// The same; the first `counts` counts of `paid` on each connection are those of a quorum queue without a leader.
     pub(crate) fn leaderless(uri: &str, counts: u64) -> Self {
         Self::answering(uri, move |far, near| pass_without_counts(far, near, counts))
+    }
+
+    /// The same; messages that were handed out before come late, behind the second count that follows them.
+    pub(crate) fn lagging(uri: &str) -> Self {
+        Self::answering(uri, pass_redelivered_late)
     }
 
     /// The same; once, before the second slice of a queue is asked for, these frames are sent on the channel that reads it.
@@ -160,6 +166,37 @@ fn pass_without_counts(from: &TcpStream, to: &TcpStream, mut counts: u64) {
                 counts -= 1;
             }
             if to.write_all(&[head.as_slice(), rest.as_slice()].concat()).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
+/// Passes on frames; those of deliveries that are marked `redelivered` wait for two `queue.declare-ok`.
+fn pass_redelivered_late(from: &TcpStream, to: &TcpStream) {
+    const DELIVER: &[u8] = &[0, 60, 0, 60];
+    const DECLARED: &[u8] = &[0, 50, 0, 11];
+    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+    thread::spawn(move || {
+        let (mut held, mut is_late, mut counts) = (Vec::<u8>::new(), false, 0);
+        while let Some((head, rest)) = read_frame(&mut from) {
+            let mut bytes = [head.as_slice(), rest.as_slice()].concat();
+            let is_delivery = head[0] == METHOD && rest.starts_with(DELIVER);
+            if is_delivery {
+                // Behind the consumer's tag and that of the delivery.
+                is_late = rest[5 + usize::from(rest[4]) + 8] != 0;
+            }
+            if is_late && (is_delivery || matches!(head[0], HEADER | BODY)) {
+                held.append(&mut bytes);
+            } else if !held.is_empty() && head[0] == METHOD && rest.starts_with(DECLARED) {
+                counts += 1;
+                if counts == 2 {
+                    bytes.append(&mut held);
+                    counts = 0;
+                }
+            }
+            if to.write_all(&bytes).is_err() {
                 break;
             }
         }

@@ -175,7 +175,7 @@ impl Mover<'_> {
             }
         }
         self.settled()?;
-        if self.errand.of.copy { self.pass_over_copied().await } else { Ok(()) }
+        if self.errand.of.copy { self.pass_over_copied(left).await } else { Ok(()) }
     }
 
     /// What FerryMQ stored of `count` messages that it did not confirm.
@@ -212,8 +212,10 @@ impl Mover<'_> {
         Ok(Vec::new())
     }
 
-    /// Reads again what was copied before, as RabbitMQ has kept it.
-    async fn pass_over_copied(&mut self) -> Result<(), ImportError> {
+    /// Reads again what was copied before, as RabbitMQ has kept it; it has `left` messages.
+    async fn pass_over_copied(&mut self, left: u64) -> Result<(), ImportError> {
+        // Not by asking again: what comes after its consumer has gone is given back, which counts, and can change the order.
+        self.reader.count_on(left.min(self.reached.moved));
         let (mut passed, mut digest) = (0, Digest::default());
         let errand = self.errand;
         let changed = |reached: &Reached| ImportError::Changed {

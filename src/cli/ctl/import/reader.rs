@@ -26,6 +26,8 @@ pub(super) struct Reader<'a> {
     queue: &'a str,
     slices: u64,
     is_stalled: bool,
+    /// Messages that are known to be there, and have not come yet.
+    due: u64,
 }
 
 impl<'a> Reader<'a> {
@@ -33,7 +35,7 @@ impl<'a> Reader<'a> {
     ///
     /// Where the connection is lost.
     pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
-        Ok(Self { link, channel: link.channel().await?, queue, slices: 0, is_stalled: false })
+        Ok(Self { link, channel: link.channel().await?, queue, slices: 0, is_stalled: false, due: 0 })
     }
 
     /// The channel that deliveries are settled on.
@@ -45,6 +47,12 @@ impl<'a> Reader<'a> {
     /// for more that are not settled.
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled
+    }
+
+    /// So many are waited for as long as the link's patience, also where none is counted as ready: a quorum queue's leader
+    /// counts none once it has handed out the last ones, which may still be on their way.
+    pub(super) fn count_on(&mut self, messages: u64) {
+        self.due = messages;
     }
 
     /// The next messages; fewer than `most` only where there are no more, or it [is stalled](Self::is_stalled). Each is shown
@@ -85,6 +93,7 @@ impl<'a> Reader<'a> {
                 Ok(Some(Ok(delivery))) => {
                     note(&delivery)?;
                     slice.push(delivery);
+                    self.due = self.due.saturating_sub(1);
                     last = Instant::now();
                 }
                 Ok(Some(Err(error))) => return Err(fault(&error)),
@@ -93,10 +102,12 @@ impl<'a> Reader<'a> {
                     let count = self.link.count(&self.channel, self.queue).await?;
                     // A true count has this consumer in it.
                     let is_answered = !self.link.may_be_unanswered(count);
-                    if is_answered && count.messages == 0 {
+                    let is_late = last.elapsed() >= self.link.patience;
+                    if is_answered && count.messages == 0 && (self.due == 0 || is_late) {
+                        self.due = 0;
                         break;
                     }
-                    if last.elapsed() >= self.link.patience {
+                    if is_late {
                         if self.link.side == Side::FerryMq {
                             self.is_stalled = true;
                             break;
