@@ -36,3 +36,49 @@ impl LaunchedBroker for Broker {
         self.running.stop().await;
     }
 }
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::{fs, hint::black_box};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    fn resident_mebibytes() -> u64 {
+        let statm = fs::read_to_string("/proc/self/statm").unwrap();
+        statm.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 4096 / (1 << 20)
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_first_broker_has_freed_memory_go_back_to_the_system() {
+        ferrymq_tls::install();
+        let folder = tempfile::tempdir().unwrap();
+        let token_file = folder.path().join("token");
+        fs::write(&token_file, "0123456789abcdef".repeat(4)).unwrap();
+        let anywhere = || "127.0.0.1:0".to_owned();
+        let configuration = Configuration {
+            cluster: "shop".to_owned(),
+            data_directory: folder.path().join("shop-0"),
+            peer_address: anywhere(),
+            link_listen: anywhere(),
+            admin_listen: anywhere(),
+            metrics_listen: None,
+            token_file,
+            listeners: Vec::new(),
+            internal_tls: None,
+            memory_high_water_bytes: None,
+            archive: None,
+            restore_from: None,
+        };
+        let mut broker = InThisProcess.launch(configuration, 0).await.unwrap();
+        // Its cluster is not formed, so that from its first look on nothing is kept.
+        assert_eq!(broker.ended().now_or_never(), None);
+        let before = resident_mebibytes();
+        drop(black_box(vec![7_u8; 128 << 20]));
+        let kept = resident_mebibytes().saturating_sub(before);
+        broker.stop().await;
+        assert!(kept < 64, "{kept} MiB that were freed stay");
+    }
+}
