@@ -219,6 +219,17 @@ impl Links {
         self.have_looked_at(waiting).await;
     }
 
+    /// A topic's exchange has come, or come back. Others that name it in their bindings are looked at now, and not after their
+    /// pause: their queues get nothing from it until then.
+    pub(crate) async fn announce_exchange(&self, topic: &CheckedTopic) {
+        let mut waiting = self.topics_of(&(topic.namespace.clone(), topic.cluster.clone()));
+        waiting.retain(|other| {
+            other.spec.virtual_host == topic.virtual_host
+                && other.spec.bindings.iter().any(|binding| binding.source == topic.name)
+        });
+        self.have_looked_at(waiting).await;
+    }
+
     fn followed(self: &Arc<Self>, topic: &CheckedTopic) -> Arc<Followed> {
         let key = (topic.namespace.clone(), topic.cluster.clone());
         let mut all = self.all();

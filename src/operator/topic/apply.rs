@@ -33,6 +33,10 @@ pub(crate) async fn carry_out(
             if let Some(before) = &link.view {
                 context.links.hand_over(topic, before).await;
             }
+            // Only where something was put right: else two that name each other's exchanges could wake each other for ever.
+            if view.in_sync && link.view.as_ref().is_none_or(|before| !before.in_sync) {
+                context.links.announce_exchange(topic).await;
+            }
             let (reason, note) = match &declare.drift {
                 Some(drift) => ("TopicDrifted", format!("mended: {drift}")),
                 None => {
@@ -223,6 +227,38 @@ mod tests {
         assert!(matches!(outcome, Plan::Settled { .. }), "{outcome:?}");
         let woken = std::iter::from_fn(|| looked_at.next().now_or_never().flatten());
         assert_eq!(woken.map(|topic| topic.name).collect::<Vec<_>>(), ["waits"]);
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_waits_for_an_exchange_is_looked_at_as_soon_as_that_is_there() {
+        let other = |name: &str, source: &str| {
+            let spec = format!("{{cluster: orders, bindings: [{{source: {source}}}], queues: [{{name: audit}}]}}");
+            let mut resource = topic_resource(&spec);
+            resource.metadata.name = Some(name.to_owned());
+            resource
+        };
+        let spec = "{cluster: orders, name: billing, queues: [{name: invoices}]}";
+        let billing = topic(spec);
+        let drifted = TopicView { in_sync: false, ..topic_view(&billing) };
+        let edited = topic_view(&topic("{cluster: orders, name: billing}"));
+        for (before, expected) in [(None, vec!["waits"]), (Some(drifted), vec!["waits"]), (Some(edited), vec![])] {
+            let (context, mut looked_at) =
+                context_with_topics(vec![other("waits", "billing"), other("waits-on", "mails")]);
+            let view = bytes::Bytes::from(serde_json::to_vec(&topic_view(&billing)).unwrap());
+            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let declares = call.method == http::Method::PUT;
+                let body = if declares { view.clone() } else { bytes::Bytes::from_static(br#"{"entry":1}"#) };
+                Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
+            });
+            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+            let link = Some(Link { client, view: before.map(Arc::new) });
+            let observed = Observed { cluster: formed(), link, ..Observed::default() };
+            let outcome =
+                carry_out(&topic_resource(spec), &billing, &observed, next(&billing, &observed), &context).await;
+            assert!(matches!(outcome, Plan::Settled { .. }), "{outcome:?}");
+            let woken = std::iter::from_fn(|| looked_at.next().now_or_never().flatten());
+            assert_eq!(woken.map(|topic| topic.name).collect::<Vec<String>>(), expected);
+        }
     }
 
     #[tokio::test]
