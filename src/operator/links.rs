@@ -10,7 +10,7 @@
 //! ```
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -192,6 +192,19 @@ impl Links {
             None if known.silence.is_empty() => Err(format!("no broker of {} has answered yet", topic.cluster)),
             None => Err(known.silence.clone()),
         }
+    }
+
+    /// What the brokers have of the other topics that declare a queue of this one.
+    pub(crate) fn sharing_queues(self: &Arc<Self>, topic: &CheckedTopic) -> Vec<Arc<TopicView>> {
+        let wanted: BTreeSet<&String> = topic.queues.iter().map(|queue| &queue.name).collect();
+        let followed = self.followed(topic);
+        let known = followed.known();
+        let sharing = known.topics.iter().filter(|(other, view)| {
+            other.virtual_host == topic.virtual_host
+                && other.name != topic.name
+                && view.declaration.queues.iter().any(|queue| wanted.contains(&queue.name))
+        });
+        sharing.map(|(_, view)| Arc::clone(view)).collect()
     }
 
     /// What a broker answered who declared or removed a topic.

@@ -12,7 +12,7 @@ use crate::{
     error::{ReconcileError, chain},
     links::Link,
     topic::{
-        dereference::Observed,
+        dereference::{Observed, left_behind},
         plan::{Declare, Plan, declaration, next},
     },
 };
@@ -27,7 +27,7 @@ pub(crate) async fn carry_out(
 ) -> Plan {
     let Plan::Declare(declare) = plan else { return plan };
     let Some(link) = &observed.link else { return Plan::ClusterNotReady(observed.silence.clone()) };
-    match declare_topic(topic, link, &declare).await {
+    match declare_over_left_behind(topic, link, &declare, context).await {
         Ok(view) => {
             context.links.learn(topic, Some(view.clone()));
             if let Some(before) = &link.view {
@@ -48,6 +48,30 @@ pub(crate) async fn carry_out(
         }
         Err(error) => refused(topic, &error),
     }
+}
+
+/// Declares a topic. Where its queues are those of one whose resource is no more, that is given up as its going would have done:
+/// all of it stays, and is nobody's.
+async fn declare_over_left_behind(
+    topic: &CheckedTopic,
+    link: &Link,
+    declare: &Declare,
+    context: &Context,
+) -> Result<ferrymq_admin_api::TopicView, CallError> {
+    let outcome = declare_topic(topic, link, declare).await;
+    let refusal = outcome.as_ref().err().and_then(CallError::refusal);
+    let is_owned = refusal.is_some_and(|refusal| refusal.reason == Refusal::Owned);
+    let others = if is_owned { left_behind(topic, context) } else { Vec::new() };
+    if others.is_empty() {
+        return outcome;
+    }
+    for other in others {
+        let told = &other.declaration;
+        let given_up = TopicRemoval { name: told.name.clone(), ..removal(topic, &told.owner.uid, false, false) };
+        link.client.remove_topic(&given_up).await?;
+        tracing::info!(topic = %told.name, owner = %told.owner.name, wanted_by = %topic.full_name(), "a topic whose resource is no more is given up");
+    }
+    declare_topic(topic, link, declare).await
 }
 
 async fn declare_topic(
@@ -258,6 +282,53 @@ mod tests {
             assert!(matches!(outcome, Plan::Settled { .. }), "{outcome:?}");
             let woken = std::iter::from_fn(|| looked_at.next().now_or_never().flatten());
             assert_eq!(woken.map(|topic| topic.name).collect::<Vec<String>>(), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_gets_the_queues_of_one_that_went_without_the_brokers_being_told() {
+        let spec = "{cluster: orders, queues: [{name: payments}]}";
+        let renamed = topic(spec);
+        // The owner and the queue of the topic `old`; the name and the uid of another resource.
+        for (owner, queue, (name, uid), is_given_up) in [
+            ("gone", "payments", ("stranger", "stranger"), true),
+            ("gone", "mails", ("stranger", "stranger"), false),
+            ("lives", "payments", ("stranger", "lives"), false),
+            ("gone", "payments", ("old", "made-again"), false),
+            ("", "payments", ("stranger", "stranger"), false),
+        ] {
+            let mut other = topic_resource("{cluster: orders}");
+            (other.metadata.name, other.metadata.uid) = (Some(name.to_owned()), Some(uid.to_owned()));
+            let (context, _looked_at) = context_with_topics(vec![topic_resource(spec), other]);
+            let mut old = topic(&format!("{{cluster: orders, name: old, queues: [{{name: {queue}}}]}}"));
+            old.uid = owner.to_owned();
+            context.links.learn(&old, Some(topic_view(&old)));
+            let removals = Arc::new(Mutex::new(Vec::<TopicRemoval>::new()));
+            let heard = Arc::clone(&removals);
+            let view = serde_json::to_vec(&topic_view(&renamed)).unwrap();
+            let owned = serde_json::to_vec(&AdminError::new(Refusal::Owned, "it is another one's")).unwrap();
+            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let mut heard = heard.lock().unwrap();
+                let (status, body) = if call.method == http::Method::GET {
+                    (http::StatusCode::OK, br#"{"entry":1}"#.to_vec())
+                } else if call.method == http::Method::DELETE {
+                    heard.push(serde_json::from_slice(&call.body).unwrap());
+                    (http::StatusCode::NO_CONTENT, Vec::new())
+                } else if heard.is_empty() {
+                    (http::StatusCode::CONFLICT, owned.clone())
+                } else {
+                    (http::StatusCode::OK, view.clone())
+                };
+                Box::pin(std::future::ready(Some((status, bytes::Bytes::from(body)))))
+            });
+            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+            let observed =
+                Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
+            let outcome =
+                carry_out(&topic_resource(spec), &renamed, &observed, next(&renamed, &observed), &context).await;
+            assert_eq!(matches!(outcome, Plan::Settled { .. }), is_given_up, "{owner} {queue} {name}: {outcome:?}");
+            let expected = if is_given_up { vec![removal(&old, owner, false, false)] } else { Vec::new() };
+            assert_eq!(*removals.lock().unwrap(), expected, "{owner} {queue} {name}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! The only reads of a reconcile: the topic's cluster, the other topics, and what the broker has. All of it is known
 //! already; the API server is asked only before a topic goes whose cluster stays.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
+use ferrymq_admin_api::TopicView;
 use ferrymq_api::{CheckedTopic, Topic};
 
 use crate::{
@@ -83,6 +84,24 @@ pub(crate) fn succeeds(gone: &Topic) -> impl Fn(&Topic) -> bool {
             && other.spec.virtual_host == gone.spec.virtual_host
             && (name_of(other) == name_of(gone) || other.spec.queues.iter().any(|queue| queues.contains(&queue.name)))
     }
+}
+
+/// The topics that have a queue of this one, and whose resources went without the brokers being told. Not one that awaits its owner
+/// after a restore, nor one that another resource is about to take over.
+pub(crate) fn left_behind(topic: &CheckedTopic, context: &Context) -> Vec<Arc<TopicView>> {
+    let mut others = context.links.sharing_queues(topic);
+    others.retain(|view| {
+        let told = &view.declaration;
+        let wants_it = |other: &Topic| {
+            name_of(other) == Some(told.name.as_str())
+                && is_neighbour(other, topic)
+                && other.spec.virtual_host == topic.virtual_host
+        };
+        !told.owner.uid.is_empty()
+            && !lives(&told.owner.uid, topic, context)
+            && context.topics.select(wants_it).is_empty()
+    });
+    others
 }
 
 fn name_of(topic: &Topic) -> Option<&str> {
