@@ -1,7 +1,7 @@
 //! How many pods there are to be, and what comes before fewer of them: the brokers that go are emptied first, then taken out
 //! of their cluster, then stopped, and then their volumes go. Pure.
 //!
-//! Who belongs to the cluster is what the brokers say. Where none says it, no pod is taken away.
+//! Who belongs to the cluster is what the brokers say. Where none says it, no pod is taken away, unless there can be no cluster yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, reclaim, restart, shrink, volumes},
+    message_queue::{dereference::Observed, majority, reclaim, restart, shrink, unformed, volumes},
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -98,6 +98,10 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     }
     // A broker that hears nothing of the catalogue's leader may know of the past only.
     let Some(view) = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some()) else {
+        // Those beyond the number may have the room that one below it needs, for which forming waits.
+        if unformed::is_nothing_begun(observed) {
+            return Scale { replicas: wanted, step: Step::None };
+        }
         let replicas = wanted.max(there).max(held(kept(observed))).max(may_still_vote(observed));
         return Scale { replicas, step: Step::None };
     };

@@ -1,6 +1,6 @@
-//! A volume that went with its machine before there is a cluster. Forming waits for its broker, so nobody will ever serve and say
-//! that the others can do without it: it is given up where it is certain that it holds nothing. See
-//! docs/decisions/0014-machines-that-are-gone.md. Pure.
+//! What is in the way before there is a cluster: a volume that went with its machine, or pods beyond `replicas` that have the room
+//! of others. Forming waits, so nobody will ever serve and say that the others can do without them: they are given up where it is
+//! certain that they hold nothing. See docs/decisions/0014-machines-that-are-gone.md. Pure.
 
 use ferrymq_admin_api::NodeStatus;
 use ferrymq_api::{Cluster, FormationRecord, MessageQueue};
@@ -8,10 +8,11 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::{
     message_queue::{
-        dereference::Observed,
+        dereference::{Observed, is_ready},
         forming::{is_empty, is_unformed, is_unheard, unchanged_members},
         machines::{LostVolume, command_to_give_up},
         reclaim,
+        volumes::is_bound,
     },
     names,
 };
@@ -52,6 +53,19 @@ pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) 
     Some(LostVolume::Wait { ordinal, why, stalls: true })
 }
 
+/// Whether no broker can be a member of anything: a cluster is written down before it is formed, and no volume brings one along.
+/// A pod that is ready serves in one, also where the status was lost and the operator reaches no broker.
+pub(super) fn is_nothing_begun(observed: &Observed) -> bool {
+    let Some(resource) = observed.resource.as_ref() else { return false };
+    let is_new = |claim: &PersistentVolumeClaim| {
+        if is_bound(claim) { was_made_empty(resource, claim) } else { !reclaim::was_given(resource, claim) }
+    };
+    resource.status.as_ref().is_none_or(|status| status.formation.is_none())
+        && observed.brokers.values().flatten().all(is_unformed)
+        && observed.pods.iter().all(|(ordinal, pod)| !is_ready(pod) && observed.claims.contains_key(ordinal))
+        && observed.claims.values().all(is_new)
+}
+
 /// Whether a volume was made for this very claim, and that for this resource. A provisioner names what it makes after the uid of
 /// the claim; a volume that was there before, free or reserved, has another name, and may hold anything.
 fn was_made_empty(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
@@ -63,7 +77,10 @@ fn was_made_empty(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> boo
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::{
+        collections::BTreeMap,
+        sync::{Arc, Mutex},
+    };
 
     use ferrymq_admin_api::Phase;
     use kube::{Client, client::Body};
@@ -77,6 +94,7 @@ mod tests {
             act::{self, Done},
             machines::OnLostMachine,
             plan::{self, Plan},
+            scale,
         },
         metrics::Stores,
         watched::resources,
@@ -142,6 +160,40 @@ mod tests {
             *deleted.lock().unwrap(),
             ["/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-2", "/api/v1/namespaces/shop/pods/orders-2"]
         );
+    }
+
+    #[test]
+    fn pods_beyond_replicas_make_room_where_no_cluster_can_have_been_begun() {
+        // Of five that were asked for at first, the third and the fifth have no machine, and so no volume.
+        let crowded = |formation: Value| {
+            let mut observed = lost(formation);
+            observed.lost_volumes.clear();
+            for pod in observed.pods.values_mut() {
+                pod.status = None;
+            }
+            let set = observed.stateful_set.as_mut().unwrap();
+            set.spec = from_value(json!({"replicas": 5, "selector": {}, "template": {}})).unwrap();
+            observed.claims = [0, 1, 3].into_iter().map(|ordinal| (ordinal, claim(MADE, "pvc-u"))).collect();
+            observed.claims.extend([2, 4].map(|ordinal| (ordinal, PersistentVolumeClaim::default())));
+            observed
+        };
+        let pods = |observed: &Observed| scale::decide(&cluster(THREE), observed).replicas;
+        assert_eq!(pods(&crowded(Value::Null)), 3);
+        assert_eq!(pods(&crowded(json!({"clusterId": "c", "time": MADE}))), 5, "they may be members");
+        for (made, volume) in [(EARLIER, "pvc-u"), (MADE, "disk-7")] {
+            let mut observed = crowded(Value::Null);
+            observed.claims.insert(3, claim(made, volume));
+            assert_eq!(pods(&observed), 5, "it may hold a cluster: {made} {volume}");
+        }
+        let mut observed = crowded(Value::Null);
+        observed.claims.remove(&1);
+        assert_eq!(pods(&observed), 5, "nothing is known of its volume");
+        let mut observed = crowded(Value::Null);
+        observed.brokers.insert(1, Ok(node(1, Phase::Starting, Some("c"))));
+        assert_eq!(pods(&observed), 5, "there is a cluster");
+        let mut observed = crowded(Value::Null);
+        (observed.pods, observed.brokers) = (rolling(["new", "new", "new"]).pods, BTreeMap::new());
+        assert_eq!(pods(&observed), 5, "they serve, though neither the status nor a broker says so");
     }
 
     #[test]

@@ -197,9 +197,20 @@ impl World {
     fn judge_hiding(&mut self, key: &str) {
         let ordinal = key.strip_prefix("services/orders-ext").and_then(|rest| rest.split('-').next()?.parse().ok());
         let cluster = self.brokers.clusters.last();
-        if cluster.zip(ordinal).is_some_and(|(cluster, ordinal)| cluster.node_of(ordinal).is_some()) {
+        if cluster
+            .zip(ordinal)
+            .is_some_and(|(cluster, ordinal)| cluster.node_of(ordinal).is_some() && !self.is_gone(&cluster.id))
+        {
             self.broken(format!("{key} goes with its address, and its broker is one of the cluster"));
         }
+    }
+
+    /// Whether this cluster has ended, and no claim has a volume of it. With one that has, the next resource may go on with it.
+    fn is_gone(&self, cluster: &str) -> bool {
+        let claims = self.objects.of("persistentvolumeclaims");
+        let mut volumes = claims.iter().filter_map(|(_, claim)| claim["spec"]["volumeName"].as_str());
+        self.judge.ended.as_deref() == Some(cluster)
+            && volumes.all(|volume| self.brokers.cluster_of(volume).is_none_or(|(of, _)| of.id != cluster))
     }
 
     /// Kubernetes takes a pod away as there are to be fewer.
@@ -208,7 +219,7 @@ impl World {
         let Some(node) = cluster.node_of(ordinal_of(name)) else { return };
         // A broker comes in by itself, also after the operator has looked.
         let is_new = self.judge.members.get(&node).is_none_or(|since| self.now() - since <= SCALED_WITHIN);
-        if replicas > 0 && (!is_new || cluster.held_by(node) > 0) {
+        if replicas > 0 && (!is_new || cluster.held_by(node) > 0) && !self.is_gone(&cluster.id) {
             self.broken(format!("{name} goes as there are to be {replicas}, and is still one of the cluster"));
         }
     }
