@@ -234,6 +234,10 @@ fn stopping(observed: &Observed) -> Option<u32> {
 /// Why a broker that does not serve is not replaced all the same; nothing where it is. Left alone it would come back with
 /// its data and as what it was; what it is replaced by may not.
 fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<String> {
+    #[cfg(test)]
+    if crate::model::Flaw::TryTwice.is_set() {
+        return None;
+    }
     if is_unformed(observed) {
         return None;
     }

@@ -35,6 +35,8 @@ pub(crate) enum Flaw {
     TellPassword,
     /// A pod that is to help out and has no machine is the one to try what is new: who is restarted comes back as it was.
     LeaveTrialToSpare,
+    /// A broker that does not serve gets what the spec asks for, though another one has that and cannot start.
+    TryTwice,
 }
 
 thread_local! {
@@ -42,7 +44,8 @@ thread_local! {
 }
 
 impl Flaw {
-    /// All that seeds come to. `LeaveTrialToSpare` takes a story, as no seed asks for smaller volumes.
+    /// All that seeds come to. `LeaveTrialToSpare` takes a story, as no seed asks for smaller volumes. So does
+    /// `TryTwice`, which needs a second broker away while a bad image is tried.
     pub(super) const ALL: [Self; 14] = [
         Self::FormBeforeRecord,
         Self::FormOverVolumes,

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{
     api_server::Asked,
     brokers::Disk,
-    kubernetes::{is_good, is_ready, ordinal_of},
+    kubernetes::{SET, image_of, is_good, is_ready, ordinal_of, revision_of},
     objects::{is_going, uid},
     world::{Weather, World},
 };
@@ -38,6 +38,8 @@ pub(super) struct Judge {
     away: BTreeMap<u32, String>,
     /// How often the operator has taken a broker away since the last fault, by all that would make it another restart.
     restarts: BTreeMap<String, u32>,
+    /// Since when each voter is stuck with what it cannot start with, by the uid of its pod.
+    stuck: BTreeMap<String, u64>,
     /// Since when each node is one of the cluster.
     members: BTreeMap<u64, u64>,
     /// Since when the cluster is paused.
@@ -135,6 +137,7 @@ impl World {
     /// The operator takes no broker away while another one of a shard is, by its own doing or by a drain, nor one that the others
     /// need. One that serves and is not ready yet no budget knows of.
     pub(super) fn judge_restart(&mut self, key: &str, pod: &Value) {
+        self.judge_trial(key);
         let process = self.brokers.processes.get(uid(pod)).filter(|_| is_ready(pod));
         let Some(process) = process.filter(|process| process.phase == Phase::Serving).cloned() else { return };
         self.judge_repetition(key, pod, &process.disk);
@@ -154,6 +157,56 @@ impl World {
         if let Some(wrong) = wrong.pop() {
             self.broken(wrong);
         }
+    }
+
+    /// What one voter cannot start with the operator gives to no second one, whether that serves or not: left alone it would come
+    /// back as it was. Pods that Kubernetes makes anew by itself are not judged: docs/known-faults.md says when they get it too.
+    fn judge_trial(&mut self, key: &str) {
+        let name = key.trim_start_matches("pods/");
+        let Some(next) = self.objects.get(SET).filter(|_| self.votes(name)).map(revision_of) else { return };
+        let first = self.objects.of("pods").into_iter().find(|(other, pod)| {
+            other.as_str() != name
+                && pod["metadata"]["labels"]["controller-revision-hash"] == next.as_str()
+                && self.is_stuck(other, pod)
+                && self.is_known(self.judge.stuck.get(uid(pod)).copied())
+        });
+        if let Some((first, _)) = first {
+            self.broken(format!("{key} is taken away to get what {first} cannot start with: {next}"));
+        }
+    }
+
+    /// Whether the volume of this pod is that of a voter. Not so with one that is to help out and has not come in, nor where the
+    /// volume is lost.
+    fn votes(&self, name: &str) -> bool {
+        let claim = self.objects.get(&format!("persistentvolumeclaims/data-{name}"));
+        let volume = claim.and_then(|claim| claim["spec"]["volumeName"].as_str());
+        volume.and_then(|volume| self.brokers.cluster_of(volume)).is_some_and(|(cluster, node)| {
+            self.brokers.clusters.last().is_some_and(|last| last.id == cluster.id)
+                && cluster.shards.iter().any(|shard| shard.voters.contains(&node))
+        })
+    }
+
+    /// Whether a voter is away for nothing but what its pod is made of. One without a machine that answers says nothing of that;
+    /// and until the resource has found its cluster, nothing is tried on one broker first.
+    fn is_stuck(&self, name: &str, pod: &Value) -> bool {
+        let cluster = self.objects.get(CLUSTER).filter(|cluster| !is_going(cluster));
+        let machine = pod["spec"]["nodeName"].as_str().and_then(|machine| self.machines.get(machine));
+        !is_good(&image_of(pod))
+            && !is_going(pod)
+            && machine.is_some_and(|machine| machine.silent.is_none())
+            && cluster.is_some_and(|cluster| cluster["status"]["formation"]["complete"] == true)
+            && self.votes(name)
+    }
+
+    fn note_stuck(&mut self) {
+        let mut stuck = BTreeMap::new();
+        for (name, pod) in self.objects.of("pods") {
+            if self.is_stuck(&name, &pod) {
+                let since = self.judge.stuck.get(uid(&pod)).copied();
+                stuck.insert(uid(&pod).to_owned(), since.unwrap_or(self.now()));
+            }
+        }
+        self.judge.stuck = stuck;
     }
 
     /// A restart gets a broker somewhere. With another volume, spec or life of the operator the count begins anew.
@@ -254,6 +307,7 @@ impl World {
         if !self.is_calm() {
             self.judge.restarts.clear();
         }
+        self.note_stuck();
         // One that is being deleted is as good as gone: nothing is asked of it any more, and its status stays.
         if let Some(cluster) = self.objects.get(CLUSTER).filter(|cluster| !is_going(cluster)) {
             self.judge.paused = since(cluster["spec"]["paused"] == true, self.judge.paused);

@@ -35,11 +35,11 @@ pub(super) fn is_good(image: &str) -> bool {
     !image.contains("bad")
 }
 
-fn image_of(pod: &Value) -> String {
+pub(super) fn image_of(pod: &Value) -> String {
     pod["spec"]["containers"][0]["image"].as_str().unwrap_or_default().to_owned()
 }
 
-fn revision_of(set: &Value) -> String {
+pub(super) fn revision_of(set: &Value) -> String {
     let mut hasher = DefaultHasher::new();
     set["spec"]["template"].to_string().hash(&mut hasher);
     format!("orders-{:x}", hasher.finish() >> 32)

@@ -1,5 +1,6 @@
 //! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused,
-//! one that is deleted just after it has grown, and one that gets another image while no machine takes who is to help out.
+//! one that is deleted just after it has grown, one that gets another image while no machine takes who is to help out, and one of
+//! which a second broker ends while the first tries a bad image.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::{
     admission::Denial,
     flaw::Flaw,
     judge::CLUSTER,
-    kubernetes::{SET, is_ready},
+    kubernetes::{SET, image_of, is_good, is_ready},
     objects::uid,
     world::{Shared, World, lock, operate, pass},
 };
@@ -190,4 +191,42 @@ async fn an_operator_that_leaves_the_trial_to_one_that_is_to_help_out_is_found_o
     }
     Flaw::set(None);
     assert!(broken.iter().any(|what| what.contains("again and again")), "{broken:?}");
+}
+
+fn with_bad_image(world: &World) -> usize {
+    world.objects.of("pods").iter().filter(|(_, pod)| !is_good(&image_of(pod))).count()
+}
+
+/// While one broker tries an image that cannot be pulled, the process of another one ends, and is started again a minute later.
+async fn lose_a_broker_while_a_bad_image_is_tried(world: &Shared) {
+    make_cluster(world, "Retain").await;
+    lock(world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:bad"));
+    until(world, "one broker tries the image", |world| with_bad_image(world) > 0).await;
+    pass(world, MINUTE).await;
+    {
+        let mut world = lock(world);
+        let (_, pod) = world.objects.of("pods").into_iter().find(|(_, pod)| is_ready(pod)).unwrap();
+        let again = world.now() + 60_000;
+        world.stop(uid(&pod));
+        world.due.insert(uid(&pod).to_owned(), again);
+    }
+    pass(world, 2 * MINUTE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_ends_while_another_one_tries_a_bad_image_comes_back_as_it_was() {
+    let world = World::new(1, None);
+    under(&world, lose_a_broker_while_a_bad_image_is_tried(&world)).await;
+    let world = lock(&world);
+    let ready = world.objects.of("pods").iter().filter(|(_, pod)| is_ready(pod)).count();
+    assert_eq!((with_bad_image(&world), ready), (1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_that_gives_a_bad_image_to_a_second_voter_is_found_out() {
+    Flaw::set(Some(Flaw::TryTwice));
+    let world = World::new(1, None);
+    let broken = broken_by(&world, lose_a_broker_while_a_bad_image_is_tried(&world)).await;
+    Flaw::set(None);
+    assert!(broken.iter().any(|what| what.contains("cannot start with")), "{broken:?}");
 }
