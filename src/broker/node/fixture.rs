@@ -3,12 +3,14 @@
 use std::{
     collections::{BTreeSet, HashMap},
     future::poll_fn,
+    net::Ipv4Addr,
     sync::Arc,
     task::Poll,
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_core::{ConsumerId, Identity, VirtualHostName, events};
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Timing};
@@ -21,10 +23,12 @@ use tokio::{
 
 use super::{Inner, QueuePlace, Scrubbing, Settings, currency::Currency, inner::OpenCatalogue};
 use crate::{
-    catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, Owner},
+    catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, Owner, UserRecord},
     data,
+    gateway::NewConsumer,
     identity::Membership,
     link::{Hello, Peer, Receive, listen},
+    session::Session,
 };
 
 /// How a node is set up that has its data on this disk.
@@ -94,6 +98,30 @@ pub(super) fn form_with_queue(node: &Inner, exclusive: Option<Owner>) -> QueuePl
         mirrors: None,
     });
     node.catalogue(|catalogue| QueuePlace::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap()
+}
+
+/// Puts a user into the catalogue that a node has, and opens a session of it.
+pub(super) fn session_at(node: &Arc<Inner>) -> Session {
+    let user = UserRecord { password_hash: String::new(), loopback_only: false };
+    node.catalogue.get().unwrap().group.machine().catalogue.records.users.insert("app".into(), user);
+    let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
+    Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap()
+}
+
+/// Gives a node's first session a consumer of a queue, which no leader has heard of.
+pub(super) fn consumer_of(node: &Inner, queue: &QueuePlace, channel: u16) -> ConsumerId {
+    let attachment = node.consumers().add(NewConsumer {
+        session: 1,
+        channel,
+        events: events().0,
+        shard: queue.shard,
+        queue: queue.id,
+        prefetch: None,
+        priority: 0,
+        exclusive: false,
+        memory: node.memory().clone(),
+    });
+    ConsumerId(attachment.consumer)
 }
 
 /// A node, a queue that its catalogue has, and the term in which it leads the shard of that. The shard is not noted to have

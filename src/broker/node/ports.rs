@@ -41,32 +41,24 @@ impl Broker for Node {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeMap, net::Ipv4Addr};
+    use std::collections::BTreeMap;
 
-    use ferrymq_core::{ConsumerId, Session as _, events};
+    use ferrymq_core::Session as _;
     use ferrymq_replication::task::time_of_day;
     use tokio::time::{Instant, timeout};
 
-    use super::*;
-    use crate::{
-        catalogue::UserRecord,
-        gateway::NewConsumer,
-        node::{
-            PATIENCE,
-            fixture::{catalogue_of, form_with_queue, node},
-        },
+    use crate::node::{
+        PATIENCE,
+        fixture::{catalogue_of, consumer_of, form_with_queue, node, session_at},
     };
 
     #[tokio::test]
     async fn a_session_at_a_node_whose_clock_is_ahead_tells_the_time_of_the_others() {
         const HOUR: u64 = 3_600_000;
         let node = node().await;
-        let group = catalogue_of(&node).await;
+        catalogue_of(&node).await;
         form_with_queue(&node, None);
-        let user = UserRecord { password_hash: String::new(), loopback_only: false };
-        group.machine().catalogue.records.users.insert("app".into(), user);
-        let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
-        let session = Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap();
+        let session = session_at(&node);
         node.link_to(BTreeMap::from([(2, 1), (3, 2)]));
         let theirs = time_of_day() - 2 * HOUR;
         for other in [2, 3] {
@@ -85,26 +77,12 @@ mod tests {
             let mut machine = group.machine();
             let records = &mut machine.catalogue.records;
             records.virtual_hosts.get_mut("/").unwrap().queues.get_mut("q").unwrap().auto_delete = true;
-            records.users.insert("app".into(), UserRecord { password_hash: String::new(), loopback_only: false });
         }
-        let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
-        let session = Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap();
-        let consumers = [1, 2, 3].map(|channel| {
-            node.consumers().add(NewConsumer {
-                session: 1,
-                channel,
-                events: events().0,
-                shard: queue.shard,
-                queue: queue.id,
-                prefetch: None,
-                priority: 0,
-                exclusive: false,
-                memory: node.memory().clone(),
-            })
-        });
+        let session = session_at(&node);
+        let consumers = [1, 2, 3].map(|channel| consumer_of(&node, &queue, channel));
         tokio::time::pause();
         let begun = Instant::now();
-        let cancels = consumers.map(|attachment| session.cancel(ConsumerId(attachment.consumer)));
+        let cancels = consumers.map(|consumer| session.cancel(consumer));
         let in_turn = async {
             for cancel in cancels {
                 cancel.await;

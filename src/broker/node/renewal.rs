@@ -129,20 +129,16 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use bytes::BytesMut;
-    use ferrymq_core::{ConsumerId, Identity, Session as _, VirtualHostName, events};
+    use ferrymq_core::Session as _;
     use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
     use futures::FutureExt as _;
 
     use super::*;
     use crate::{
-        catalogue::{Owner, UserRecord},
-        gateway::NewConsumer,
+        catalogue::Owner,
         link::Attachment,
-        node::fixture::{first_request, leader, until_put},
-        session::Session,
+        node::fixture::{consumer_of, first_request, leader, session_at, until_put},
     };
 
     fn attach(node: &Inner, queue: &QueuePlace) {
@@ -225,26 +221,13 @@ mod tests {
             let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
             let record = host.queues.get_mut("q").unwrap();
             (record.auto_delete, record.exclusive) = (true, Some(Owner { node: 1, run: 1, session: 1 }));
-            let user = UserRecord { password_hash: String::new(), loopback_only: false };
-            machine.catalogue.records.users.insert("app".into(), user);
         }
         assert!(!is_told(1, true), "it would lose what it publishes next");
         assert!(is_told(2, true) && is_told(1, false), "nobody else waits");
 
-        let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
-        let session = Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap();
-        let unseen = node.consumers().add(NewConsumer {
-            session: 1,
-            channel: 1,
-            events: events().0,
-            shard: queue.shard,
-            queue: queue.id,
-            prefetch: None,
-            priority: 0,
-            exclusive: false,
-            memory: node.memory().clone(),
-        });
-        assert!(session.cancel(ConsumerId(unseen.consumer)).now_or_never().is_some(), "nor does its cancel");
+        let session = session_at(&node);
+        let unseen = consumer_of(&node, &queue, 1);
+        assert!(session.cancel(unseen).now_or_never().is_some(), "nor does its cancel");
         attach(&node, &queue);
         assert!(is_told(1, true));
     }
