@@ -80,8 +80,7 @@ fn within(
 ) -> (Stores, impl Future<Output = ()> + use<>) {
     let Clients { calls, watches: client } = clients.clone();
     let clusters = reflected::<MessageQueue>(&client, scope.as_deref());
-    let (topics, gone) =
-        reflect_topics(watcher(api::<Watched<Topic>>(&client, scope.as_deref()), watcher::Config::default()));
+    let (topics, gone) = reflect_topics(watch_all::<Watched<Topic>>(&client, scope.as_deref()));
     let users = reflected::<User>(&client, scope.as_deref());
     let backups = reflected::<Backup>(&client, scope.as_deref());
     let stores = Stores {
@@ -136,6 +135,11 @@ impl<K> Ours for K where
 {
 }
 
+/// A watch of all of a kind.
+fn watch_all<K: Ours>(client: &Client, scope: Option<&str>) -> BoxStream<'static, watcher::Result<watcher::Event<K>>> {
+    watcher(api::<K>(client, scope), watcher::Config::default()).boxed()
+}
+
 /// What is known of a kind, and what starts its reconciles.
 type Reflected<K, S> = (Resources<K>, S);
 
@@ -147,7 +151,7 @@ fn reflected<K: Ours>(
     client: &Client,
     scope: Option<&str>,
 ) -> Reflected<K, impl Stream<Item = watcher::Result<Watched<K>>> + Send + 'static + use<K>> {
-    reflect::<K>(watcher(api::<Watched<K>>(client, scope), watcher::Config::default()), drop)
+    reflect::<K>(watch_all::<Watched<K>>(client, scope), drop)
 }
 
 /// The same of topics, and those that are gone.
@@ -221,7 +225,7 @@ fn changed_clusters(
     client: &Client,
     scope: Option<&str>,
 ) -> impl Stream<Item = watcher::Result<Watched<MessageQueue>>> + Send + 'static + use<> {
-    changes(watcher(api::<Watched<MessageQueue>>(client, scope), watcher::Config::default()))
+    changes(watch_all::<Watched<MessageQueue>>(client, scope))
 }
 
 fn changes(
@@ -376,7 +380,7 @@ async fn users(
     metrics: Metrics,
 ) {
     // Of Secrets that are not ours nothing is read but that they changed; the password is, by its name, when it did.
-    let secrets = watcher(api::<Touched<Secret>>(client, scope), watcher::Config::default()).touched_objects();
+    let secrets = watch_all::<Touched<Secret>>(client, scope).touched_objects();
     let (of_cluster, of_secret) = (Arc::clone(&context), Arc::clone(&context));
     let all = known.clone();
     let controller = Controller::for_stream(stream, known.store())
