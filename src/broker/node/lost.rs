@@ -16,7 +16,7 @@ use ferrymq_replication::{Group, GroupView, Machine, NodeId};
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::{Inner, PlacementRefusal};
+use super::{Inner, PlacementRefusal, removals::Removals};
 use crate::{
     catalogue::{CATALOGUE_GROUP, Command},
     gateway::refuse,
@@ -489,22 +489,31 @@ impl Inner {
 
     /// Lets go of shards that others have taken the place of: of what this node has of them, also where it was not opened
     /// since, once those others have begun; and of what waits for them.
-    pub(super) async fn let_go_of_lost_shards(&self) {
+    pub(super) fn let_go_of_lost_shards(self: &Arc<Self>, removals: &mut Removals) {
         let is_lost = |shard: u32| matches!(self.catalogue(|catalogue| catalogue.is_lost(shard)), Ok(true));
         let is_done_with = |shard: &u32| matches!(self.catalogue(|catalogue| catalogue.is_done_with(*shard)), Ok(true));
         for shard in self.store.groups().into_iter().filter(is_done_with) {
-            let replica = self.replicas.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
-            let forgotten = match replica {
-                Some(replica) => {
-                    replica.stop().await;
-                    replica.group.forget().await
-                }
-                None => self.store.forget(shard).await,
-            };
-            match forgotten {
-                Ok(()) => tracing::info!(shard, "what was here of a shard that another one replaced is removed"),
-                Err(error) => tracing::warn!(shard, %error, "what is here of a shard that another one replaced stays"),
+            if removals.has(shard) {
+                continue;
             }
+            let replica = self.replicas.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
+            let store = self.store.clone();
+            let removal = async move {
+                let forgotten = match replica {
+                    Some(replica) => {
+                        replica.stop().await;
+                        replica.group.forget().await
+                    }
+                    None => store.forget(shard).await,
+                };
+                match forgotten {
+                    Ok(()) => tracing::info!(shard, "what was here of a shard that another one replaced is removed"),
+                    Err(error) => {
+                        tracing::warn!(shard, %error, "what is here of a shard that another one replaced stays")
+                    }
+                }
+            };
+            removals.note(shard, self.spawn(removal));
         }
         for (consumer, ..) in self.consumers().attached().into_iter().filter(|(_, shard, _)| is_lost(*shard)) {
             self.consumers().gone(consumer);

@@ -27,6 +27,7 @@
 //! | `membership.rs` | forming a cluster, and joining one |
 //! | `level.rs` | what may be written and said while brokers of two versions run |
 //! | `placement.rs` | emptying a node, and letting go of shards |
+//! | `removals.rs` | shards whose data is being removed from this node |
 //! | `upkeep.rs` | what is put right again and again: links, replicas, members, leaders |
 //! | `shard_queues.rs` | the queues that upkeep makes, deletes and clears in the shards that this node leads |
 //! | `reconfigure.rs` | the members of the groups that this node leads |
@@ -88,6 +89,7 @@ mod reach;
 mod receive;
 mod reconfigure;
 mod recover;
+mod removals;
 mod renewal;
 mod requests;
 mod restore;

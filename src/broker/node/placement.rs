@@ -1,14 +1,18 @@
 //! Where a node is. Emptying a node: what is asked of it, and how it lets go of the shards that went elsewhere.
 
-use std::{sync::PoisonError, time::Duration};
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
 
 use ferrymq_core::Refusal;
 
-use super::Inner;
+use super::{Inner, removals::Removals};
 use crate::{
     catalogue::{Answer, CATALOGUE_GROUP, Catalogue, Command, Denied},
     link::{Call, Reply, decode, encode},
     refusal::refusal_of,
+    shard::Replica,
 };
 
 /// How long a leader may take to say whether this node is a member.
@@ -105,7 +109,7 @@ impl Inner {
     }
 
     /// Lets go of shards that were placed elsewhere, and that this node is no member of any more.
-    pub(super) async fn leave_shards(&self) {
+    pub(super) async fn leave_shards(self: &Arc<Self>, removals: &mut Removals) {
         let own = self.id();
         for (shard, replica) in self.all_replicas() {
             let elsewhere = |catalogue: &Catalogue| {
@@ -115,17 +119,23 @@ impl Inner {
                 continue;
             }
             self.replicas.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
-            replica.stop().await;
-            // Asked again, now that this replica tells nobody any more what it has: what the leader says from now on is not
-            // about something that changes.
-            if !self.may_leave(shard).await {
-                replica.group.close().await;
-                continue;
-            }
-            match replica.group.forget().await {
-                Ok(()) => tracing::info!(shard, "the shard is held by others now, and was removed from here"),
-                Err(error) => tracing::warn!(shard, %error, "a shard that is held by others was not removed from here"),
-            }
+            let this = self.clone();
+            removals.note(shard, self.spawn(async move { this.leave_shard(shard, &replica).await }));
+        }
+    }
+
+    /// Stops a replica that is in use no more, and forgets what it has, unless this node is a member again by then.
+    async fn leave_shard(&self, shard: u32, replica: &Replica) {
+        replica.stop().await;
+        // Asked again, now that this replica tells nobody any more what it has: what the leader says from now on is not
+        // about something that changes.
+        if !self.may_leave(shard).await {
+            replica.group.close().await;
+            return;
+        }
+        match replica.group.forget().await {
+            Ok(()) => tracing::info!(shard, "the shard is held by others now, and was removed from here"),
+            Err(error) => tracing::warn!(shard, %error, "a shard that is held by others was not removed from here"),
         }
     }
 

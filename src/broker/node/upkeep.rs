@@ -12,7 +12,9 @@ use ferrymq_replication::{Group, NodeId};
 use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::{Inner, currency::Currency, inner::OpenCatalogue, shard_queues::UnderWay, succession::Succession};
+use super::{
+    Inner, currency::Currency, inner::OpenCatalogue, removals::Removals, shard_queues::UnderWay, succession::Succession,
+};
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, ShardRecord},
     identity::Membership,
@@ -21,7 +23,7 @@ use crate::{
 };
 
 const OFTEN: Duration = Duration::from_millis(250);
-const SOMETIMES: Duration = Duration::from_secs(5);
+pub(super) const SOMETIMES: Duration = Duration::from_secs(5);
 /// The longest time after which a replica is tried again that could not be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
@@ -176,6 +178,7 @@ impl Inner {
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
         let (mut succession, mut matching) = (Succession::default(), UnderWay::default());
+        let mut removals = Removals::default();
         while !self.is_stopping() {
             tokio::select! {
                 biased;
@@ -192,11 +195,11 @@ impl Inner {
             }
             self.sync_links().await;
             self.raise_level().await;
-            self.open_replicas(&mut not_opened).await;
+            self.open_replicas(&mut not_opened, &removals).await;
             self.set_clocks();
             self.keep_members();
             if seldom.elapsed() >= SOMETIMES {
-                self.let_go_of_lost_shards().await;
+                self.let_go_of_lost_shards(&mut removals);
                 let reached = self.reached_by_others().await;
                 // From here on: who is lost is told by two looks, which must be so far apart however long all that took.
                 seldom = Instant::now();
@@ -207,7 +210,7 @@ impl Inner {
                 self.replace_lost_shards(&mut of_nobody).await;
                 self.restore_without(&mut away_since).await;
                 self.move_leaders(&mut succession).await;
-                self.leave_shards().await;
+                self.leave_shards(&mut removals).await;
                 self.heal().await;
             }
         }
@@ -303,10 +306,10 @@ impl Inner {
     }
 
     /// Opens the replicas that this node is to have, each by itself. Why one cannot be opened is told once.
-    async fn open_replicas(&self, not_opened: &mut HashMap<u32, NotOpened>) {
+    async fn open_replicas(&self, not_opened: &mut HashMap<u32, NotOpened>, removals: &Removals) {
         let (own, mut silent) = (self.id(), BTreeSet::new());
         let counted_in = std::mem::take(&mut *self.counted_in.lock().unwrap_or_else(PoisonError::into_inner));
-        for (shard, _) in self.shard_records() {
+        for (shard, _) in self.shard_records().into_iter().filter(|(shard, _)| !removals.has(*shard)) {
             // In one look: while the catalogue is replayed, a shard may have begun long before this node took a first voter's place.
             let found = self.catalogue(|catalogue| {
                 let record = catalogue.records.shards.get(&shard)?;
