@@ -291,6 +291,7 @@ impl Session {
             self.node.end_consumer(self.number, consumer);
             return Err(refusal);
         }
+        self.node.own_consumer(self.number, place.id, consumer);
         Ok(ConsumerId(consumer))
     }
 
@@ -452,8 +453,7 @@ impl SessionPort for Session {
         }
         self.see_own(&place).await?;
         let (name, virtual_host) = (name.to_string(), self.host.to_string());
-        self.node.disown(self.number, place.id);
-        match self.node.delete_queue(&place, Only { if_unused, if_empty }).await? {
+        match self.node.delete_for(self.number, &place, Only { if_unused, if_empty }).await? {
             Deletion::Done { messages } => Ok(messages),
             Deletion::InUse => Err(Refusal::InUse { kind: Kind::Queue, name, virtual_host }),
             Deletion::NotEmpty { .. } => Err(Refusal::NotEmpty { name, virtual_host }),

@@ -228,6 +228,11 @@ impl Consumers {
         attachment
     }
 
+    /// Whether a consumer of a queue is still there.
+    pub(crate) fn has(&self, consumer: u64) -> bool {
+        self.state().consumers.contains_key(&consumer)
+    }
+
     /// The memory of a consumer's window.
     pub(crate) fn window(&self, consumer: u64) -> Option<Arc<Share>> {
         self.state().consumers.get(&consumer).map(|entry| Arc::clone(&entry.window))

@@ -5,25 +5,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferrymq_core::Event;
+use ferrymq_core::{Event, Refusal};
 use ferrymq_queue::QueueId;
 
-use super::Inner;
+use super::{Deletion, Inner, Only, QueuePlace};
 
-/// The exclusive queues that a session has made and done nothing to end.
+/// The exclusive queues that a session has made, and is not known to have ended.
 pub(super) type Owned = BTreeMap<QueueId, OwnQueue>;
 
 /// One of them.
+#[derive(Default)]
 pub(super) struct OwnQueue {
     name: String,
     auto_delete: bool,
+    /// Those that the session was given and has not ended. A leader may have ended them.
+    consumers: BTreeSet<u64>,
+    /// Those that the session has asked for, and that may take effect.
+    deletions: u32,
 }
 
-/// Forgets those that are gone; gives whether one of them has no successor of its name.
+/// Forgets those that are gone; gives whether one of them was to stay, and has no successor of its name.
 fn forget(owned: &mut Owned, gone: &BTreeSet<QueueId>) -> bool {
     let mut lost = BTreeSet::new();
     owned.retain(|id, queue| {
-        if gone.contains(id) {
+        if gone.contains(id) && queue.deletions == 0 {
             lost.insert(queue.name.clone());
         }
         !gone.contains(id)
@@ -38,24 +43,49 @@ impl Inner {
     /// A session has made an exclusive queue.
     pub(crate) fn own(&self, session: u64, queue: QueueId, name: &str, auto_delete: bool) {
         if let Some(session) = self.sessions().get_mut(&session) {
-            session.owned.insert(queue, OwnQueue { name: name.to_owned(), auto_delete });
+            let made = || OwnQueue { name: name.to_owned(), auto_delete, ..OwnQueue::default() };
+            session.owned.entry(queue).or_insert_with(made).deletions = 0;
         }
     }
 
-    /// A session asks for the deletion of a queue.
-    pub(crate) fn disown(&self, session: u64, queue: QueueId) {
+    /// Does something with a queue, where it is a session's own.
+    fn with_own<T>(&self, session: u64, queue: QueueId, with: impl FnOnce(&mut OwnQueue) -> T) -> Option<T> {
+        self.sessions().get_mut(&session)?.owned.get_mut(&queue).map(with)
+    }
+
+    /// A session counts on a queue no more.
+    fn disown(&self, session: u64, queue: QueueId) {
         if let Some(session) = self.sessions().get_mut(&session) {
             session.owned.remove(&queue);
         }
     }
 
+    /// Deletes a queue for a session, if it may go. The session counts on its own again where it is told that it stays.
+    pub(crate) async fn delete_for(&self, session: u64, queue: &QueuePlace, only: Only) -> Result<Deletion, Refusal> {
+        self.with_own(session, queue.id, |own| own.deletions = own.deletions.saturating_add(1));
+        let deletion = self.delete_queue(queue, only).await?;
+        if matches!(deletion, Deletion::Done { .. }) {
+            self.disown(session, queue.id);
+        } else {
+            self.with_own(session, queue.id, |own| own.deletions = own.deletions.saturating_sub(1));
+        }
+        Ok(deletion)
+    }
+
+    /// A session has got a consumer of a queue.
+    pub(crate) fn own_consumer(&self, session: u64, queue: QueueId, consumer: u64) {
+        self.with_own(session, queue, |own| own.consumers.insert(consumer));
+    }
+
     /// Ends a consumer of a session, whose queue may go with it; gives that queue.
     pub(crate) fn end_consumer(&self, session: u64, consumer: u64) -> Option<QueueId> {
         let queue = self.detach(consumer)?;
-        if let Some(session) = self.sessions().get_mut(&session)
-            && session.owned.get(&queue).is_some_and(|queue| queue.auto_delete)
-        {
-            session.owned.remove(&queue);
+        let may_go = self.with_own(session, queue, |own| {
+            own.consumers.remove(&consumer);
+            own.auto_delete && !own.consumers.iter().any(|other| self.consumers().has(*other))
+        });
+        if may_go == Some(true) {
+            self.disown(session, queue);
         }
         Some(queue)
     }
@@ -91,7 +121,7 @@ mod tests {
     #[test]
     fn a_session_lacks_no_queue_that_it_has_declared_again() {
         let (first, next) = (QueueId::new(1).unwrap(), QueueId::new(2).unwrap());
-        let named = |name: &str| OwnQueue { name: name.to_owned(), auto_delete: false };
+        let named = |name: &str| OwnQueue { name: name.to_owned(), ..OwnQueue::default() };
         for (declared, lacks_one) in [("q", false), ("another", true)] {
             let mut owned = Owned::from([(first, named("q")), (next, named(declared))]);
             assert_eq!(forget(&mut owned, &BTreeSet::from([first])), lacks_one, "{declared}");

@@ -163,13 +163,31 @@ async fn a_session_is_closed_whose_exclusive_queue_went_while_its_broker_was_cut
         tidy.session.delete_queue(&queue("deleted").name, false, false).await.unwrap();
         let consumer = tidy.consume("left", 1).await;
         tidy.session.cancel(consumer).await;
+        // These two have done what could have ended their queues, and did not.
+        let (mut refused, mut with_two) = (cluster.client(away).await, cluster.client(away).await);
+        for (client, name) in [(&refused, "in use"), (&with_two, "has another")] {
+            client.session.declare_queue(alone(name)).await.unwrap();
+            client.consume(name, 1).await;
+        }
+        let deleted = refused.session.delete_queue(&queue("in use").name, true, false).await;
+        assert!(matches!(deleted, Err(Refusal::InUse { .. })), "{deleted:?}");
+        let second = with_two.consume("has another", 1).await;
+        with_two.session.cancel(second).await;
 
         cut.send_replace(Some(cluster.ports[away]));
-        while !matches!(other.messages("lost").await, Err(Refusal::NotFound { .. })) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        for name in ["lost", "in use", "has another"] {
+            while !matches!(other.messages(name).await, Err(Refusal::NotFound { .. })) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
         }
         cut.send_replace(None);
-        until("its session is closed", || matches!(owner.events.try_recv(), Ok(Event::Closing(_)))).await;
+        for (what, client) in [
+            ("its session is closed", &mut owner),
+            ("so is one that was refused a deletion", &mut refused),
+            ("so is one that has ended one of two consumers", &mut with_two),
+        ] {
+            until(what, || matches!(client.events.try_recv(), Ok(Event::Closing(_)))).await;
+        }
         let told = tidy.events.try_recv();
         assert!(told.is_err(), "it has ended its queues itself: {told:?}");
     })
