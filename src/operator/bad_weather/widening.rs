@@ -189,3 +189,27 @@ async fn a_service_that_only_lets_more_in_does_not_wait_for_the_policy_that_wait
         .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn fewer_are_let_in_but_not_more_while_the_config_map_is_refused() {
+    let (both, one) = (["10.20.0.0/16", "10.30.0.0/16"], ["10.20.0.0/16"]);
+    let server = ApiServer::new(Weather::Fine);
+    ask_for(&server, &both, &balancer(&both));
+    under(&server, async {
+        sleep(MINUTE).await;
+        server.set(Weather::RefusesOne("configmaps/orders-config", refusal(422, "it is immutable")));
+        ask_for(&server, &one, &balancer(&one));
+        sleep(2 * MINUTE).await;
+        assert_eq!((let_in(&server), exposed(&server)), (blocks(&one), balancer(&one)), "nobody is shut out");
+
+        ask_for(&server, &[], &json!({"type": "NodePort"}));
+        sleep(2 * MINUTE).await;
+        assert_eq!((let_in(&server), exposed(&server)), (blocks(&one), balancer(&one)), "it is ahead of the record");
+
+        server.set(Weather::Fine);
+        sleep(3 * MINUTE).await;
+        let opened = (Value::Null, json!({"type": "NodePort"}));
+        assert_eq!((let_in(&server), exposed(&server)), opened, "it goes on by itself");
+    })
+    .await;
+}

@@ -11,7 +11,12 @@ use crate::{
     backoff::{LONGEST, pause},
     context::Context,
     error::ReconcileError,
-    message_queue::{dereference::Observed, strays, trouble::Trouble, widening::lets_more_in},
+    message_queue::{
+        dereference::Observed,
+        strays,
+        trouble::Trouble,
+        widening::{has_fewer_peers, lets_more_in},
+    },
     names::{self, FIELD_MANAGER},
     objects::{Kind, Object, difference, fingerprint, is_there, other_writers},
 };
@@ -31,6 +36,8 @@ pub(crate) struct Written {
 /// Writes what differs, and gives what was written. What is refused of that which brokers' pods can do without is noted, and
 /// keeps nothing else from being done; but no listener is exposed, or to more, before the NetworkPolicy says who may come. One
 /// that is held, for the Services that are `awaited`, does not: it has the peers of before for a listener.
+///
+/// Behind what pods need and is refused, only that is written which shuts somebody out.
 pub(crate) async fn write(
     cluster: &Cluster,
     objects: &[Object],
@@ -39,7 +46,7 @@ pub(crate) async fn write(
     context: &Context,
     setback: &mut Option<Trouble>,
 ) -> Result<Vec<Written>, ReconcileError> {
-    let (mut written, mut fought_for) = (Vec::new(), None);
+    let (mut written, mut fought_for, mut refused) = (Vec::new(), None, None);
     // Only a policy that is seen or written counts: one that was refused is not tried each time, nor is somebody else's written.
     let mut awaits_policy = cluster.network_policy.is_some();
     for object in objects {
@@ -54,6 +61,9 @@ pub(crate) async fn write(
         let is_as_wanted = |there: &Value| is_there(&object.value, there) && !strays::are_in(there, &object.value);
         if there.as_ref().is_some_and(is_as_wanted) {
             awaits_policy &= object.kind != Kind::NetworkPolicy;
+            continue;
+        }
+        if refused.is_some() && !only_shuts_out(object, there.as_ref(), observed) {
             continue;
         }
         // A Service that the policy is held for cannot wait for the end of that, nor does one that is to let fewer in.
@@ -86,10 +96,21 @@ pub(crate) async fn write(
             Err(error @ ReconcileError::Overwritten { .. }) => {
                 fought_for.get_or_insert(error);
             }
-            Err(error) => return Err(error),
+            Err(error) => refused = Some(error),
         }
     }
-    fought_for.map_or(Ok(written), Err)
+    refused.or(fought_for).map_or(Ok(written), Err)
+}
+
+/// Whether writing an object lets nobody new in, and may shut somebody out. No more than that may get ahead of the ConfigMap: a
+/// listener that the spec has no more is planned as it is recorded there, which may be for more than it is open to by now.
+fn only_shuts_out(object: &Object, there: Option<&Value>, observed: &Observed) -> bool {
+    match (object.kind, there) {
+        (Kind::NetworkPolicy, Some(there)) => has_fewer_peers(&object.value, there),
+        (Kind::NetworkPolicy, None) => !observed.pods.is_empty(),
+        (Kind::Service, Some(there)) => lets_more_in(there, &object.value) && !lets_more_in(&object.value, there),
+        _ => false,
+    }
 }
 
 /// Whether writing an object opens a way to a listener: its Service is new, or lets in some whom it did not so far.

@@ -106,6 +106,24 @@ pub(super) fn lets_more_in(service: &Value, other: &Value) -> bool {
     leads_in(service) && (spec["type"] != other["type"] || !is_within(sources(spec), sources(other)))
 }
 
+/// Whether a policy shuts out some whom another one lets in, and lets nobody else in.
+pub(super) fn has_fewer_peers(policy: &Value, other: &Value) -> bool {
+    is_covered(policy, other) && !is_covered(other, policy)
+}
+
+/// Whether another policy surely lets in all whom this one does.
+fn is_covered(policy: &Value, by: &Value) -> bool {
+    items(&policy["spec"]["ingress"]).iter().all(|rule| {
+        let mut others = items(&by["spec"]["ingress"]).iter();
+        others.any(|other| other["ports"] == rule["ports"] && is_within(items(&rule["from"]), items(&other["from"])))
+    })
+}
+
+/// What is in a list, which the API server leaves out where it is empty.
+fn items(list: &Value) -> &[Value] {
+    list.as_array().map(Vec::as_slice).unwrap_or_default()
+}
+
 /// Whether a Service is reached from outside.
 fn leads_in(service: &Value) -> bool {
     matches!(service.pointer("/spec/type").and_then(Value::as_str), Some("NodePort" | "LoadBalancer"))
@@ -113,7 +131,7 @@ fn leads_in(service: &Value) -> bool {
 
 /// Whom the spec of a Service lets in, which is everybody where the list is empty.
 fn sources(spec: &Value) -> &[Value] {
-    spec["loadBalancerSourceRanges"].as_array().map(Vec::as_slice).unwrap_or_default()
+    items(&spec["loadBalancerSourceRanges"])
 }
 
 /// Whom a policy lets come to a listener, which is everybody where the list is empty; none where it has no rule for it.
