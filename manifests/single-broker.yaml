@@ -6,5 +6,5 @@ metadata:
 spec:
   replicas: 1
   storage:
-    size: 256Mi
+    size: 1Gi
     reclaimPolicy: Delete

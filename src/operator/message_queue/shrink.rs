@@ -135,9 +135,15 @@ fn template_size(observed: &Observed) -> Option<u64> {
     volumes::requested(template(observed)?)
 }
 
+/// How many bytes a broker may bring to a volume of this size, and still take messages.
+fn room(size: &Size, observed: &Observed) -> u64 {
+    let usable = volumes::usable(size, observed);
+    (usable.saturating_mul(FITS_PERCENT) / 100).min(usable.saturating_sub(volumes::RESERVED_BYTES))
+}
+
 /// Why smaller volumes cannot be.
 fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u32]) -> Option<String> {
-    let most = volumes::usable(size, observed).saturating_mul(FITS_PERCENT) / 100;
+    let most = room(size, observed);
     let full: Vec<String> = large
         .iter()
         .filter_map(|ordinal| {
@@ -160,7 +166,7 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
 fn no_room_meanwhile(brokers: u32, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
     let all = volumes::used_by(members, observed);
     let each = all.checked_div(u64::from(brokers.saturating_sub(1)))?;
-    (each > volumes::usable(size, observed).saturating_mul(FITS_PERCENT) / 100).then(|| {
+    (each > room(size, observed)).then(|| {
         format!(
             "volumes of {} would be nearly full, or more than that: without those that are emptied, each broker has {} MiB; \
              consume what waits, or set storage.size to more",
@@ -521,6 +527,14 @@ mod tests {
         assert!(is_refused(&filled(4, 750)), "disks have filled since the fourth came to help");
         assert_eq!(decided(&filled(5, 480)), (5, begins.clone()));
         assert_eq!(decided(&filled(4, 600)), (4, begins));
+    }
+
+    #[test]
+    fn no_volume_is_replaced_by_one_on_which_publishers_would_be_held_back() {
+        let step =
+            |size: &str| decide(&cluster(&format!("{{replicas: 3, storage: {{size: {size}}}}}")), &filled(3, 130)).step;
+        assert!(matches!(step("256Mi"), Step::TooFull { .. }), "half of it is free, and that is too little");
+        assert_eq!(step("512Mi"), Step::Retemplate);
     }
 
     #[test]

@@ -23,8 +23,14 @@ use crate::{
 /// A disk that is as full as that, of a hundred, is told of; with `autoGrow` its volume grows.
 const FILLING_PERCENT: u64 = 80;
 
-/// So is one with less than this free: a broker holds back publishers at half of it, which is more than a fifth of a small disk.
-const LEAST_FREE_BYTES: u64 = 256 << 20;
+/// With less than this free a broker holds back publishers: two segments of its journal, which is more than a fifth of a small disk.
+pub(super) const RESERVED_BYTES: u64 = 128 << 20;
+
+/// A disk with less than this free is told of too, or grows, before publishers are held back.
+const LEAST_FREE_BYTES: u64 = 2 * RESERVED_BYTES;
+
+/// What the journal of an empty broker takes: the segment that is written, and the next one.
+const EMPTY_BYTES: u64 = 128 << 20;
 
 /// How big the volumes are to be: as the spec says, or as big as they have grown by themselves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +101,17 @@ fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
 
 /// Brokers whose disks are nearly full, as a sentence that says what to do.
 pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    // To consume is no help there.
+    if let Some((ordinal, disk)) =
+        filling(observed).find(|(_, disk)| disk.capacity_bytes <= EMPTY_BYTES + RESERVED_BYTES)
+    {
+        let field = if cluster.storage.grow_limit.is_some() { "storage.autoGrow.limit" } else { "storage.size" };
+        return Some(format!(
+            "the volume of {} has {} MiB, too little for any message, and publishers are held back: raise {field} to 1Gi or more",
+            names::pod(&cluster.name, ordinal),
+            disk.capacity_bytes >> 20
+        ));
+    }
     let full: Vec<String> = filling(observed)
         .map(|(ordinal, DiskUse { used_bytes, capacity_bytes })| {
             let percent = used_bytes.saturating_mul(100) / capacity_bytes.max(1);
@@ -280,6 +297,14 @@ mod tests {
         with_disk(&mut at_the_limit, 0, 1900, 2000);
         assert_eq!(wanted(&cluster, &at_the_limit).text, "2Gi");
         assert!(fills(&cluster, &at_the_limit).unwrap().contains("raise storage.autoGrow.limit"));
+    }
+
+    #[test]
+    fn a_volume_that_is_too_small_for_any_message_is_not_said_to_be_half_full() {
+        let mut observed = observed([("256Mi", "256Mi"); 3]);
+        with_disk(&mut observed, 1, 129, 230);
+        let sentence = fills(&cluster("{storage: {size: 256Mi}}"), &observed).unwrap();
+        assert!(sentence.starts_with("the volume of orders-1 has 230 MiB, too little for any message"), "{sentence}");
     }
 
     #[test]
