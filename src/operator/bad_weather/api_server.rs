@@ -205,6 +205,7 @@ impl ApiServer {
         Ok(match method {
             Method::GET => self.read(&path),
             Method::DELETE => self.delete(&path),
+            _ if query.contains("dryRun=All") => said(&serde_json::from_slice(&body)?),
             _ => self.write(&method, &path, &body, is_merge),
         })
     }

@@ -7,6 +7,7 @@ pub(crate) mod archive_mark;
 mod backup_reads;
 mod backups;
 mod broker_reads;
+mod budget_check;
 pub(crate) mod build;
 pub(crate) mod certificates;
 pub(crate) mod connections;
@@ -284,6 +285,9 @@ async fn publish(resource: &MessageQueue, new: MessageQueueStatus, context: &Con
     if let Some(now) = ready.as_ref().filter(|now| is_new(now, &was_ready)) {
         let kind = if stalls { EventType::Warning } else { EventType::Normal };
         context.tell(&written, kind, &now.reason, "Reconcile", now.message.clone()).await;
+        if now.reason == Reason::AllServing.as_str() {
+            budget_check::warn(&written, context).await;
+        }
     }
     let told = ready.map(|ready| ready.reason);
     if let Some(now) = stalled.filter(|now| stalls && Some(&now.reason) != told.as_ref() && is_new(now, &was_stalled)) {

@@ -104,6 +104,10 @@ async fn answer(world: Shared, life: u64, request: Request<Body>) -> Result<Answ
     if asked.method != Method::GET {
         lock(&world).judge_words(&asked);
     }
+    // Nothing comes of it, whatever its fate.
+    if asked.asks("dryRun") == "All" {
+        return Ok(said(&asked.body));
+    }
     let (fate, there, back) = lock(&world).fate(life, &asked);
     sleep(there).await;
     match &fate {

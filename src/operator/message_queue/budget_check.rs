@@ -1,0 +1,114 @@
+//! Whether admission lets a cluster's PodDisruptionBudget say that no broker can be spared. That is written only while one is
+//! away, which is too late to learn of a policy against it. So it is tried by a dry run each time that all brokers have come to
+//! serve, and never at rest.
+//!
+//! It is not said in other words instead: such policies are against what is meant, and refuse a `minAvailable` of all pods too.
+
+use ferrymq_api::{MessageQueue, Reason};
+use k8s_openapi::{api::policy::v1::PodDisruptionBudget, apimachinery::pkg::util::intstr::IntOrString};
+use kube::{
+    Api, ResourceExt,
+    api::{Patch, PatchParams},
+    runtime::events::EventType,
+};
+use serde_json::json;
+
+use crate::{context::Context, error::ReconcileError, message_queue::setback, names};
+
+/// Warns who watches the resource where a policy refuses or changes a budget of none. By an event, and not by `Stalled`: all that
+/// the spec asks for is there.
+pub(super) async fn warn(resource: &MessageQueue, context: &Context) {
+    let name = names::pod_disruption_budget(&resource.name_any());
+    let what = format!("PodDisruptionBudget {name} with maxUnavailable: 0");
+    let budgets =
+        Api::<PodDisruptionBudget>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
+    let dry_run = PatchParams { dry_run: true, ..PatchParams::default() };
+    let none = json!({"spec": {"maxUnavailable": 0}});
+    let answer = budgets.patch(&name, &dry_run, &Patch::Merge(&none)).await;
+    let why = match answer {
+        Ok(budget) => {
+            let is_changed = budget.spec.and_then(|spec| spec.max_unavailable) != Some(IntOrString::Int(0));
+            is_changed.then(|| format!("a policy changes {what}; let it leave out what belongs to the cluster"))
+        }
+        Err(source) => setback::of(&ReconcileError::Write { what, source })
+            .filter(|trouble| trouble.reason == Reason::AdmissionDenied)
+            .map(|trouble| trouble.message),
+    };
+    if let Some(why) = why {
+        let note = format!("drain no machine, as a broker could be evicted that cannot be spared: {why}");
+        context.tell(resource, EventType::Warning, "DrainsUnsafe", "Reconcile", note).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use ferrymq_api::MessageQueueStatus;
+    use http::{Request, Response};
+    use http_body_util::BodyExt;
+    use kube::{Client, client::Body};
+    use serde_json::Value;
+    use tower::{BoxError, service_fn};
+
+    use super::*;
+    use crate::{
+        fixture::{resource, settings},
+        message_queue::publish,
+        metrics::Stores,
+        watched::resources,
+    };
+
+    fn status(ready: &str, reason: Reason, message: &str) -> MessageQueueStatus {
+        let ready = json!({"type": "Ready", "status": ready, "reason": reason.as_str(), "message": message,
+            "lastTransitionTime": "2026-11-22T12:00:00Z"});
+        serde_json::from_value(json!({"conditions": [ready]})).unwrap()
+    }
+
+    /// How many warnings there are when all brokers serve after this status, and a budget of none is answered so.
+    async fn warnings(before: MessageQueueStatus, code: u16, answer: Value) -> usize {
+        let mut cluster = resource("{storage: {size: 1Gi}}");
+        cluster.status = Some(before);
+        let kept = serde_json::to_value(&cluster).unwrap();
+        let told = Arc::new(Mutex::new(Vec::<Value>::new()));
+        let noted = Arc::clone(&told);
+        let server = service_fn(move |request: Request<Body>| {
+            let (noted, answer, kept) = (Arc::clone(&noted), answer.clone(), kept.clone());
+            async move {
+                let (parts, body) = request.into_parts();
+                let address = parts.uri.to_string();
+                let (code, answer) = if address.contains("/poddisruptionbudgets/") {
+                    assert!(address.contains("dryRun=All"), "no machine can be drained any more");
+                    (code, answer)
+                } else if address.contains("/events") {
+                    let event: Value = serde_json::from_slice(&body.collect().await?.to_bytes())?;
+                    noted.lock().unwrap().push(event.clone());
+                    (200, event)
+                } else {
+                    (200, kept)
+                };
+                Ok::<_, BoxError>(Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()))?)
+            }
+        });
+        let stores =
+            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+        let context = Context::new(Client::new(server, "shop"), settings(), stores).0;
+        publish(&cluster, status("True", Reason::AllServing, "now"), &context).await.unwrap();
+        let told = told.lock().unwrap();
+        told.iter().filter(|event| event["reason"] == "DrainsUnsafe").count()
+    }
+
+    #[tokio::test]
+    async fn a_policy_against_a_budget_of_none_is_told_of_before_a_broker_is_away() {
+        let starts = || status("False", Reason::VolumeNotBound, "before");
+        let budget = |most: u32| json!({"metadata": {}, "spec": {"maxUnavailable": most}});
+        let refusal =
+            |code: u16, message: &str| json!({"kind": "Status", "status": "Failure", "code": code, "message": message});
+        let denied = refusal(403, "admission webhook \"budgets.example\" denied the request: only positive integers");
+        assert_eq!(warnings(starts(), 403, denied.clone()).await, 1);
+        assert_eq!(warnings(starts(), 200, budget(1)).await, 1);
+        assert_eq!(warnings(starts(), 200, budget(0)).await, 0);
+        assert_eq!(warnings(starts(), 500, refusal(500, "etcd has no leader")).await, 0);
+        assert_eq!(warnings(status("True", Reason::AllServing, "before"), 403, denied).await, 0, "it asks at rest");
+    }
+}
