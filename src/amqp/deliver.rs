@@ -225,7 +225,7 @@ mod tests {
             properties: Properties::default(),
             body: bytes::Bytes::new(),
         };
-        let id = DeliveryId { shard: 1, queue: NonZeroU64::MIN, message: 1, reader: None };
+        let id = DeliveryId { shard: 1, queue: NonZeroU64::MIN, message: 1, returns: 0, reader: None };
         let mut output = Output::default();
         put_deliver(&mut output, 9, &"tag".into(), 77, &Delivery { id, redelivered: true, message, memory: None });
         let mut written: BytesMut = output.tail().split();

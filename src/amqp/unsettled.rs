@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     fn id(message: u64) -> DeliveryId {
-        DeliveryId { shard: 1, queue: NonZeroU64::MIN, message, reader: None }
+        DeliveryId { shard: 1, queue: NonZeroU64::MIN, message, returns: 0, reader: None }
     }
 
     fn unsettled(tags: impl IntoIterator<Item = u64>) -> Unsettled {

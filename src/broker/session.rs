@@ -18,7 +18,7 @@ use ferrymq_core::{
     Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName, QueueState, Refusal,
     Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName, Work,
 };
-use ferrymq_queue::{QueueId, decode_message};
+use ferrymq_queue::{Holding, QueueId, decode_message};
 use tokio::{
     sync::{Semaphore, oneshot},
     time::{Instant, timeout_at},
@@ -314,9 +314,10 @@ impl Session {
         self.see_own(&place).await?;
         let Some((got, memory)) = self.node.get(&place, self.number, &self.memory).await? else { return Ok(None) };
         let message = decode_message(got.bytes.into()).map_err(|error| unavailable(&error.to_string()))?;
-        let id = DeliveryId { shard: place.shard, queue: place.id, message: got.holding.message, reader: None };
+        let Holding { message: number, returns } = got.holding;
+        let id = DeliveryId { shard: place.shard, queue: place.id, message: number, returns, reader: None };
         let memory = Some(Arc::new(memory));
-        let delivery = Delivery { id, redelivered: got.holding.returns > 0, message, memory };
+        let delivery = Delivery { id, redelivered: returns > 0, message, memory };
         self.node.counters().delivered(std::slice::from_ref(&delivery));
         Ok(Some(Gotten { delivery, remaining: got.remaining }))
     }
@@ -569,10 +570,7 @@ impl SessionPort for Session {
                 run.iter().for_each(|_| self.logs.settled(reader));
                 continue;
             }
-            let messages = run.iter().map(|delivery| delivery.message).collect();
-            if let Some(held) = self.node.consumers().still_held(self.number, (shard, queue), messages, settlement) {
-                self.node.settle(shard, queue, &held, settlement);
-            }
+            self.node.settle(self.number, (shard, queue), run, settlement);
         }
     }
 }

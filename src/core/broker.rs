@@ -190,5 +190,6 @@ pub trait Session: Send + Sync + 'static {
     fn get(&self, queue: &QueueName) -> impl Future<Output = Result<Option<Gotten>, Refusal>> + Send;
 
     /// Settles deliveries. In order for each queue, and not waited for; a delivery that is settled already is passed over.
+    /// So is one that was taken back and has come again since, unless it is accepted.
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement);
 }

@@ -22,6 +22,8 @@ pub struct DeliveryId {
     pub queue: NonZeroU64,
     /// The message's place in that queue; in a log, its offset.
     pub message: u64,
+    /// How often it had come back before: a client can have a message twice, where it was taken back in between. 0 in a log.
+    pub returns: u32,
     /// Whose reading of a log this is of; none of a queue that is no log.
     pub reader: Option<ConsumerId>,
 }

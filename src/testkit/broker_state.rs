@@ -145,7 +145,13 @@ impl State {
                 .handed_out
                 .iter()
                 .filter(|(_, handed_out)| handed_out.session == session)
-                .map(|(place, _)| DeliveryId { shard: 1, queue: queue.number, message: *place, reader: None })
+                .map(|(place, _)| DeliveryId {
+                    shard: 1,
+                    queue: queue.number,
+                    message: *place,
+                    returns: 0,
+                    reader: None,
+                })
                 .collect();
             self.settle(&held, Settlement::Requeue);
         }
@@ -517,7 +523,7 @@ impl State {
 
 impl Queue {
     fn hold(&mut self, session: SessionNumber, consumer: Option<ConsumerId>, stored: Stored) -> Delivery {
-        let id = DeliveryId { shard: 1, queue: self.number, message: stored.place, reader: None };
+        let id = DeliveryId { shard: 1, queue: self.number, message: stored.place, returns: 0, reader: None };
         let message = stored.message.clone();
         let delivery = Delivery { id, redelivered: stored.redelivered, message, memory: None };
         self.handed_out.insert(stored.place, HandedOut { session, consumer, stored });

@@ -369,20 +369,25 @@ impl Consumers {
         self.state().getting.remove(&number)
     }
 
-    /// These messages are being settled. Gives those that are held, as they are.
-    pub(crate) fn settling(&self, from: (u32, QueueId), messages: &[u64], settlement: Settlement) -> Vec<Holding> {
+    /// A session settles these messages, as they were handed to it. Gives those that it can still settle like this, and those of
+    /// them that are held, as they are. That is one step, as any of them may come again at any moment.
+    pub(crate) fn settling(
+        &self,
+        session: u64,
+        from: (u32, QueueId),
+        handed: impl Iterator<Item = Holding>,
+        settlement: Settlement,
+    ) -> Option<(Vec<u64>, Vec<Holding>)> {
         let mut state = self.state();
-        // They may have come since it was looked what is still held.
-        if state.holds.is_of_another_shard(from) {
-            return Vec::new();
-        }
-        state.holds.settling(from.1, messages, settlement)
+        let messages = state.holds.still_held(session, from, handed, settlement)?;
+        let held = state.holds.settling(from.1, &messages, settlement);
+        Some((messages, held))
     }
 
     /// A session gives back those of these messages that no other one has got since. Gives them, as they were held.
     pub(crate) fn giving_back(&self, session: u64, from: (u32, QueueId), messages: &[u64]) -> Option<Vec<Holding>> {
         let mut state = self.state();
-        let own = state.holds.still_held(session, from, messages.to_vec(), Settlement::Requeue)?;
+        let own = state.holds.with_session(session, from, messages)?;
         Some(state.holds.settling(from.1, &own, Settlement::Requeue))
     }
 
@@ -394,17 +399,6 @@ impl Consumers {
     /// Lets go of the room for what was held once.
     pub(crate) fn shrink(&self) {
         self.state().holds.shrink();
-    }
-
-    /// Which of these messages, of a shard and a queue, a session can still settle like this.
-    pub(crate) fn still_held(
-        &self,
-        session: u64,
-        from: (u32, QueueId),
-        messages: Vec<u64>,
-        settlement: Settlement,
-    ) -> Option<Vec<u64>> {
-        self.state().holds.still_held(session, from, messages, settlement)
     }
 
     /// A consumer passed on so many deliveries. Gives shard, queue and number, where it is time to tell the leader.

@@ -94,6 +94,10 @@ impl Held {
     fn has(&self, session: u64, message: u64) -> bool {
         self.messages.get(&message).is_some_and(|hold| hold.session == session)
     }
+
+    fn has_as_handed(&self, session: u64, Holding { message, returns }: Holding) -> bool {
+        self.messages.get(&message).is_some_and(|hold| hold.session == session && hold.returns == returns)
+    }
 }
 
 impl Holds {
@@ -210,28 +214,42 @@ impl Holds {
         }
     }
 
-    /// Which of these messages, of a shard and a queue, a session can still settle like this.
+    /// Which of these messages, of a shard and a queue and as they were handed to it, a session can still settle like this.
     pub(super) fn still_held(
         &self,
         session: u64,
         (shard, queue): (u32, QueueId),
-        mut messages: Vec<u64>,
+        handed: impl Iterator<Item = Holding>,
         settlement: Settlement,
     ) -> Option<Vec<u64>> {
         if self.is_of_another_shard((shard, queue)) {
             return None;
         }
-        // What was taken back, and another session got since, is that one's, or nobody's here by now: only that it is done is
-        // true all the same.
-        if settlement != Settlement::Accept {
+        // What was taken back and came again, also for the same session, goes by that delivery, or is nobody's here by now: only
+        // that it is done is true all the same.
+        let messages: Vec<u64> = if settlement == Settlement::Accept {
+            handed.map(|holding| holding.message).collect()
+        } else {
             let held = self.queues.get(&queue)?;
-            messages.retain(|message| held.has(session, *message));
-        }
+            handed.filter(|holding| held.has_as_handed(session, *holding)).map(|holding| holding.message).collect()
+        };
         (!messages.is_empty()).then_some(messages)
     }
 
+    /// Which of these messages, of a shard and a queue, a session holds, by whichever delivery.
+    pub(super) fn with_session(
+        &self,
+        session: u64,
+        (shard, queue): (u32, QueueId),
+        messages: &[u64],
+    ) -> Option<Vec<u64>> {
+        let held = self.queues.get(&queue).filter(|held| held.shard == shard)?;
+        let own: Vec<u64> = messages.iter().copied().filter(|message| held.has(session, *message)).collect();
+        (!own.is_empty()).then_some(own)
+    }
+
     /// Whether what is held of a queue came from another shard than this one: its numbers are those of other messages.
-    pub(super) fn is_of_another_shard(&self, (shard, queue): (u32, QueueId)) -> bool {
+    fn is_of_another_shard(&self, (shard, queue): (u32, QueueId)) -> bool {
         self.queues.get(&queue).is_some_and(|held| held.shard != shard)
     }
 
@@ -348,7 +366,7 @@ mod tests {
         holds.settling(QUEUE, &[2], Settlement::Requeue);
         holds.hold((13, QUEUE), (1..=2).map(holding), 8, 1);
         holds.release(QUEUE, &[holding(1), holding(2)]);
-        assert_eq!(holds.still_held(1, (13, QUEUE), vec![1, 2], Settlement::Accept), Some(vec![1, 2]));
+        assert_eq!(holds.still_held(1, (13, QUEUE), (1..=2).map(holding), Settlement::Accept), Some(vec![1, 2]));
     }
 
     #[test]
@@ -358,8 +376,8 @@ mod tests {
         holds.hold((1, QUEUE), once(Holding { message: 1, returns: 1 }), 8, 2);
         let given_back = holds.settling(QUEUE, &[1], Settlement::Requeue);
         holds.release(QUEUE, &given_back);
-        assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Accept), Some(vec![1]));
-        assert_eq!(holds.still_held(1, (1, QUEUE), vec![1], Settlement::Requeue), None);
+        assert_eq!(holds.still_held(1, (1, QUEUE), once(holding(1)), Settlement::Accept), Some(vec![1]));
+        assert_eq!(holds.still_held(1, (1, QUEUE), once(holding(1)), Settlement::Requeue), None);
     }
 
     #[test]

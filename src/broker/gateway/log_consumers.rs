@@ -285,6 +285,7 @@ impl Task {
                 shard: self.new.shard,
                 queue: self.new.queue,
                 message: number - 1,
+                returns: 0,
                 reader: Some(self.new.consumer),
             };
             match decode_message(message) {

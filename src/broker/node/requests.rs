@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ferrymq_core::{Confirmation, Memory, Refusal, Settlement, Share, Work};
+use ferrymq_core::{Confirmation, DeliveryId, Memory, Refusal, Settlement, Share, Work};
 use ferrymq_queue::{CommandWriter, ConsumerKey, Holding, Outcome, QueueId, Request};
 use ferrymq_replication::{NodeId, ProposeError};
 use tokio::{
@@ -261,12 +261,11 @@ impl Inner {
         in_time(told).await
     }
 
-    /// Settles messages.
-    pub(crate) fn settle(&self, shard: u32, queue: QueueId, messages: &[u64], settlement: Settlement) {
-        // Whatever a client holds: no request is big for it.
-        for messages in messages.chunks(SETTLED_TOGETHER) {
+    /// Settles those of these deliveries that a session still can. In parts: no request is big, whatever a client holds.
+    pub(crate) fn settle(&self, session: u64, from: (u32, QueueId), ids: &[DeliveryId], settlement: Settlement) {
+        for ids in ids.chunks(SETTLED_TOGETHER) {
             // A leader could hear first that a message is back, and then that it is held: nobody else would ever get it.
-            self.telling.of_one(|| self.settle_together(shard, queue, messages, settlement));
+            self.telling.of_one(|| self.settle_together(session, from, ids, settlement));
         }
     }
 
@@ -278,18 +277,19 @@ impl Inner {
         });
     }
 
-    fn settle_together(&self, shard: u32, queue: QueueId, messages: &[u64], settlement: Settlement) {
-        tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, ?settlement, "settles");
-        let held = self.consumers().settling((shard, queue), messages, settlement);
+    fn settle_together(&self, session: u64, (shard, queue): (u32, QueueId), ids: &[DeliveryId], how: Settlement) {
+        let handed = ids.iter().map(|id| Holding { message: id.message, returns: id.returns });
+        let Some((messages, held)) = self.consumers().settling(session, (shard, queue), handed, how) else { return };
+        tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, settlement = ?how, "settles");
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
             return complete(vec![Waiter::Settled { queue, messages: held }], Confirmation::Stored, self.consumers());
         }
         self.outbox(shard).push_with(self, |commands| {
-            match settlement {
-                Settlement::Accept => commands.accept(queue, messages),
+            match how {
+                Settlement::Accept => commands.accept(queue, &messages),
                 Settlement::Requeue => commands.requeue(queue, self.id(), &held),
-                Settlement::Discard => commands.discard(queue, messages),
+                Settlement::Discard => commands.discard(queue, &messages),
             }
             Some(Waiter::Settled { queue, messages: held })
         });

@@ -121,7 +121,7 @@ pub(super) fn delivery(
     let number = holding.message;
     match decode_message(bytes) {
         Ok(message) => {
-            let id = DeliveryId { shard, queue, message: number, reader: None };
+            let id = DeliveryId { shard, queue, message: number, returns: holding.returns, reader: None };
             #[cfg(feature = "simulation")]
             if ferrymq_replication::simulation::Flaw::NeverMark.is_set() {
                 return Some(Delivery { id, redelivered: false, message, memory });

@@ -1,3 +1,5 @@
+use std::iter::once;
+
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
@@ -10,6 +12,12 @@ use crate::link::Claimed;
 
 const GRANT_AT: Window = Window { deliveries: WINDOW.deliveries / GRANTS, bytes: WINDOW.bytes / GRANTS as u64 };
 
+/// A session settles a message that had never come back. Gives it as it is held, where that counts.
+fn settle(consumers: &Consumers, session: u64, shard: u32, message: u64, how: Settlement) -> Option<Vec<Holding>> {
+    let handed = once(Holding { message, returns: 0 });
+    consumers.settling(session, (shard, QueueId::MIN), handed, how).map(|(_, held)| held)
+}
+
 #[test]
 fn an_answer_to_giving_back_leaves_alone_what_came_again() {
     let (consumers, queue) = (Consumers::default(), QueueId::MIN);
@@ -18,15 +26,14 @@ fn an_answer_to_giving_back_leaves_alone_what_came_again() {
         assert!(consumers.took(number, 5, queue, Holding { message: 7, returns: 0 }, session));
     };
     take(3);
-    let given_back = consumers.settling((1, queue), &[7], Settlement::Requeue);
+    let given_back = settle(&consumers, 3, 1, 7, Settlement::Requeue).unwrap();
     take(4);
     consumers.release(queue, &given_back);
-    let still_held = |session, settlement| consumers.still_held(session, (1, queue), vec![7], settlement);
-    assert_eq!(still_held(4, Settlement::Requeue), Some(vec![7]));
-    assert_eq!(still_held(3, Settlement::Requeue), None, "another session has it by now");
-    let accepted = consumers.settling((1, queue), &[7], Settlement::Accept);
+    assert_eq!(settle(&consumers, 4, 1, 7, Settlement::Requeue), Some(given_back));
+    assert_eq!(settle(&consumers, 3, 1, 7, Settlement::Requeue), None, "another session has it by now");
+    let accepted = settle(&consumers, 4, 1, 7, Settlement::Accept).unwrap();
     consumers.release(queue, &accepted);
-    assert_eq!(still_held(4, Settlement::Requeue), None);
+    assert_eq!(settle(&consumers, 4, 1, 7, Settlement::Requeue), None);
 }
 
 #[test]
@@ -53,10 +60,10 @@ fn what_is_held_of_a_lost_shard_settles_nothing_in_the_one_in_its_place() {
     take(5, 1);
     take(5, 2);
     take(13, 1);
-    let still_held = |shard, messages, settlement| consumers.still_held(3, (shard, queue), messages, settlement);
-    assert_eq!(still_held(13, vec![1], Settlement::Requeue), Some(vec![1]), "the new one may be settled first");
-    assert_eq!(still_held(5, vec![1, 2], Settlement::Accept), None, "they were lost");
-    assert!(consumers.settling((5, queue), &[1], Settlement::Requeue).is_empty());
+    assert!(settle(&consumers, 3, 13, 1, Settlement::Requeue).is_some(), "the new one may be settled first");
+    assert_eq!(settle(&consumers, 3, 5, 2, Settlement::Accept), None, "it was lost");
+    assert_eq!(settle(&consumers, 3, 5, 1, Settlement::Requeue), None);
+    assert_eq!(consumers.giving_back(3, (5, queue), &[1]), None);
 }
 
 /// Its leader took it for lost, and takes it back only as it was handed out last.
@@ -68,8 +75,31 @@ fn what_comes_late_leaves_a_message_with_who_got_it_since() {
     assert!(consumers.took(consumers.get_begins(1), 1, queue, again, 2));
     assert!(!consumers.took(late, 1, queue, first, 3));
     deliver(&consumers, consumer(&consumers, queue), 1, 1);
-    assert_eq!(consumers.still_held(2, (1, queue), vec![1], Settlement::Requeue), Some(vec![1]));
-    assert_eq!(consumers.settling((1, queue), &[1], Settlement::Requeue), [again]);
+    assert_eq!(consumers.settling(2, (1, queue), once(again), Settlement::Requeue), Some((vec![1], vec![again])));
+}
+
+#[test]
+fn of_a_message_that_a_session_got_twice_the_first_delivery_can_only_be_acknowledged() {
+    for settlement in [Settlement::Requeue, Settlement::Discard] {
+        let (consumers, queue) = (Consumers::default(), QueueId::MIN);
+        let consumer = consumer(&consumers, queue);
+        let (events, mut told) = ferrymq_core::events();
+        consumers.state().consumers.get_mut(&consumer).unwrap().events = events;
+        let mut bytes = BytesMut::new();
+        encode_message(&message(1), &mut bytes);
+        let [first, again] = [0, 1].map(|returns| {
+            let handed = vec![(Holding { message: 1, returns }, bytes.clone().freeze())];
+            consumers.deliver(1, 1, consumer, queue, handed);
+            let Ok(Event::Deliveries { deliveries, .. }) = told.try_recv() else { panic!("nothing came") };
+            Holding { message: deliveries[0].id.message, returns: deliveries[0].id.returns }
+        });
+        let settles = |handed: Holding, how| consumers.settling(1, (1, queue), once(handed), how);
+        assert_eq!(settles(first, settlement), None);
+        assert!(consumers.state().holds.is_with(consumer, queue, again), "a new leader hears that it is held");
+        let counts = Some((vec![1], vec![again]));
+        assert_eq!(settles(again, settlement), counts);
+        assert_eq!(settles(first, Settlement::Accept), counts);
+    }
 }
 
 fn wants_to_consume(consumers: &Consumers, queue: QueueId) -> u64 {
@@ -232,7 +262,7 @@ fn a_leader_is_answered_whenever_it_asks_and_one_that_is_followed_by_another_is_
     assert!(answers(2, 2) && !answers(2, 1), "that question came late");
     assert!(!answers(1, 3));
     deliver(&consumers, consumer, 1, 1);
-    let still_held = consumers.still_held(1, (1, QueueId::MIN), vec![1], Settlement::Requeue);
+    let still_held = settle(&consumers, 1, 1, 1, Settlement::Requeue);
     assert_eq!(still_held, None, "the next leader gives it to somebody else");
 }
 
