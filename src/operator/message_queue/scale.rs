@@ -262,15 +262,16 @@ fn refusal(cluster: &Cluster, view: &ClusterStatus, needed: u32) -> Option<Strin
 
 /// Why the brokers that stay cannot take what all have now, as far as their disks say.
 fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>) -> Option<String> {
-    let all = volumes::used_by(members, observed);
+    let each = volumes::used_by(members, observed).checked_div(u64::from(wanted))?;
     let staying = (0..wanted).filter_map(|ordinal| volumes::own_disk(observed, ordinal));
-    let room = staying.map(|disk| disk.capacity_bytes).min()?.saturating_mul(u64::from(wanted));
-    let percent = all.saturating_mul(100).checked_div(room)?;
-    (percent > shrink::FITS_PERCENT).then(|| {
+    let smallest = staying.map(|disk| disk.capacity_bytes).min()?;
+    let percent = each.saturating_mul(100).checked_div(smallest)?;
+    (each > volumes::room(smallest)).then(|| {
         format!(
-            "cannot go from {} brokers to {wanted}: the volumes of those that stay would be {percent} % full; consume what \
-             waits, or set storage.size or replicas to more",
-            members.len()
+            "cannot go from {} brokers to {wanted}: the volumes of those that stay would be {percent} % full, with {} MiB \
+             free; consume what waits, or set storage.size or replicas to more",
+            members.len(),
+            smallest.saturating_sub(each) >> 20
         )
     })
 }
@@ -519,6 +520,8 @@ mod tests {
         let begins = Step::Tell { ordinal: 4, draining: true };
         assert!(matches!(step(70, 1 << 30, false), Step::Refused { why, undo: None } if why.contains("116 %")));
         assert_eq!(step(40, 1 << 30, false), begins);
+        assert!(matches!(step(45, 400 << 20, false), Step::Refused { why, .. } if why.contains("100 MiB free")));
+        assert_eq!(step(40, 400 << 20, false), begins, "publishers have their reserve");
         assert_eq!(step(70, 100 << 30, false), begins, "a disk that is shared says nothing");
         assert!(matches!(step(70, 1 << 30, true), Step::Wait(_)), "what moves is there twice for a while");
     }
@@ -528,7 +531,8 @@ mod tests {
         let step = |percent: u64, silent: u32, held_by_last: u32| {
             let mut observed = observed(&[(9, false), (9, false), (9, false), (held_by_last, false)], &[1, 2, 3]);
             let mut node = observed.node(0).unwrap().clone();
-            node.disk = Some(ferrymq_admin_api::DiskUse { used_bytes: percent << 20, capacity_bytes: 100 << 20 });
+            node.disk =
+                Some(ferrymq_admin_api::DiskUse { used_bytes: (10 * percent) << 20, capacity_bytes: 1000 << 20 });
             for ordinal in 0..4 {
                 let claim = json!({"metadata": {}, "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
                 observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());

@@ -19,9 +19,6 @@ use crate::{
     names,
 };
 
-/// A volume is this full at most, of a hundred, with what it is to take of that which is on the disks now.
-pub(super) const FITS_PERCENT: u64 = 80;
-
 /// What comes next, and how many brokers there are to be for it.
 pub(crate) fn next(
     cluster: &Cluster,
@@ -135,15 +132,9 @@ fn template_size(observed: &Observed) -> Option<u64> {
     volumes::requested(template(observed)?)
 }
 
-/// How many bytes a broker may bring to a volume of this size, and still take messages.
-fn room(size: &Size, observed: &Observed) -> u64 {
-    let usable = volumes::usable(size, observed);
-    (usable.saturating_mul(FITS_PERCENT) / 100).min(usable.saturating_sub(volumes::RESERVED_BYTES))
-}
-
 /// Why smaller volumes cannot be.
 fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u32]) -> Option<String> {
-    let most = room(size, observed);
+    let most = volumes::room(volumes::usable(size, observed));
     let full: Vec<String> = large
         .iter()
         .filter_map(|ordinal| {
@@ -166,7 +157,7 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
 fn no_room_meanwhile(brokers: u32, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
     let all = volumes::used_by(members, observed);
     let each = all.checked_div(u64::from(brokers.saturating_sub(1)))?;
-    (each > room(size, observed)).then(|| {
+    (each > volumes::room(volumes::usable(size, observed))).then(|| {
         format!(
             "volumes of {} would be nearly full, or more than that: without those that are emptied, each broker has {} MiB; \
              consume what waits, or set storage.size to more",

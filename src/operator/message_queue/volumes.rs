@@ -23,8 +23,11 @@ use crate::{
 /// A disk that is as full as that, of a hundred, is told of; with `autoGrow` its volume grows.
 const FILLING_PERCENT: u64 = 80;
 
+/// A volume is this full at most, of a hundred, with what it is to take of that which is on the disks now.
+const FITS_PERCENT: u64 = 80;
+
 /// With less than this free a broker holds back publishers: two segments of its journal, which is more than a fifth of a small disk.
-pub(super) const RESERVED_BYTES: u64 = 128 << 20;
+const RESERVED_BYTES: u64 = 128 << 20;
 
 /// A disk with less than this free is told of too, or grows, before publishers are held back.
 const LEAST_FREE_BYTES: u64 = 2 * RESERVED_BYTES;
@@ -88,6 +91,11 @@ pub(crate) fn usable(size: &Size, observed: &Observed) -> u64 {
         u64::try_from(scaled.checked_div(u128::from(capacity(claim)?))?).ok()
     });
     each.fold(size.bytes, u64::min)
+}
+
+/// How many bytes may be brought to a disk of so many, by smaller volumes or by fewer brokers: its broker is to take messages still.
+pub(super) fn room(capacity_bytes: u64) -> u64 {
+    (capacity_bytes.saturating_mul(FITS_PERCENT) / 100).min(capacity_bytes.saturating_sub(RESERVED_BYTES))
 }
 
 /// Brokers whose disks are nearly full.
