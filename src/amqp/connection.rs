@@ -14,7 +14,7 @@ use crate::{
     Settings,
     codec::{ConnectionClose, ConnectionCloseOk, FrameKind, MINIMUM_FRAME_BYTES, Method},
     fault::{Exception, Stop},
-    handshake,
+    handshake, leave,
     link::{Link, Shutdown},
     wire::Wire,
 };
@@ -42,23 +42,22 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
     has_gone: fn(&T) -> bool,
     peer: SocketAddr,
     settings: Arc<Settings>,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: watch::Receiver<bool>,
 ) {
     let frame_max = settings.frame_max;
     let mut wire = Wire::new(socket, has_gone);
-    let mut shutdown: Shutdown = Box::pin(async move {
-        if shutdown.wait_for(|stop| *stop).await.is_err() {
-            // Nobody is left to say so.
-            std::future::pending::<()>().await;
-        }
-    });
     let opened = {
         // In a box, so that its memory is given back.
-        let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings));
+        let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings, &shutdown));
         let handshake = timeout(settings.handshake_timeout, handshake);
+        // Who is in the middle of it when the broker stops has time to come to where it is told so.
+        let let_go = async {
+            leave::begun(shutdown.clone()).await;
+            leave::deadline().await;
+        };
         tokio::select! {
             done = handshake => done.unwrap_or(Err(Stop::Silent)),
-            () = &mut shutdown => Err(Stop::Unwelcome),
+            () = let_go => Err(Stop::Unwelcome),
         }
     };
     let ((mut wire, memory), stop, frame_max) = match opened {
@@ -66,6 +65,7 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
             tracing::debug!(%peer, user = %opened.peer.user, vhost = %opened.peer.virtual_host, "connection open");
             wire.welcome(settings.memory_of_input.part_of(peer.ip()).share(Work::Reading));
             let session = opened.session;
+            let shutdown: Shutdown = Box::pin(leave::begun(shutdown));
             let mut link = Link::new(&session, wire, opened.peer, settings, opened.events, shutdown);
             let stop = link.serve().await;
             if matches!(stop, Stop::Exception(_)) {

@@ -1,4 +1,8 @@
 //! From a client's first byte to its open virtual host: section 2.2.4.
+//!
+//! Who is refused only for now is told at `connection.open`, and not before. RabbitMQ's clients for Java and .NET take any end
+//! between `connection.start-ok` and `connection.tune` for a wrong password, and Spring's listeners do not try again then. So
+//! `connection.tune` does not say that a password was right.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -6,7 +10,10 @@ use bytes::{Buf, Bytes};
 use ferrymq_core::{
     Broker, Credentials, EventReceiver, Identity, Kind, Login, LoginRefused, Refusal, VirtualHostName, events,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::watch,
+};
 
 use crate::{
     Settings,
@@ -16,9 +23,12 @@ use crate::{
     },
     credentials,
     fault::{Code, Exception, Stop},
+    leave,
     link::Peer,
     wire::Wire,
 };
+
+const OPEN: (u16, u16) = (10, 40);
 
 /// What a client is when it was let in.
 pub(crate) struct Opened<S> {
@@ -32,6 +42,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     wire: &mut Wire<T>,
     address: SocketAddr,
     settings: &Settings,
+    shutdown: &watch::Receiver<bool>,
 ) -> Result<Opened<B::Session>, Stop> {
     greet(wire).await?;
     let start = ConnectionStart {
@@ -47,7 +58,12 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         other => return Err(unexpected(&other, "connection.start-ok")),
     };
     let capabilities = Capabilities::of(std::mem::take(&mut start_ok.client_properties));
-    let identity = log_in(broker, address, &start_ok, &capabilities).await?;
+    let login = tokio::select! {
+        biased;
+        // A password may wait for its turn longer than a broker that stops waits for a client.
+        () = leave::begun(shutdown.clone()) => Err(leave::farewell()),
+        login = log_in(broker, address, &start_ok, &capabilities) => login?,
+    };
 
     let heartbeat = u16::try_from(settings.heartbeat.as_secs()).unwrap_or(u16::MAX);
     let (channel_max, frame_max) = (settings.channel_max, settings.frame_max.max(MINIMUM_FRAME_BYTES));
@@ -61,9 +77,14 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         Method::ConnectionOpen(open) => open.virtual_host,
         other => return Err(unexpected(&other, "connection.open")),
     };
+    let identity = login.map_err(|not_now| not_now.at(OPEN))?;
     let name = VirtualHostName::new(virtual_host.clone()).map_err(Exception::from)?;
     let (sender, events) = events();
-    let session = broker.open(&identity, name, sender).await.map_err(|refusal| not_opened(refusal, &identity))?;
+    let session = tokio::select! {
+        biased;
+        () = leave::begun(shutdown.clone()) => return Err(leave::farewell().at(OPEN).into()),
+        opened = broker.open(&identity, name, sender) => opened.map_err(|refusal| not_opened(refusal, &identity))?,
+    };
     wire.output.method(0, ConnectionOpenOk::default());
     wire.flush().await?;
     let peer = Peer {
@@ -126,22 +147,23 @@ fn unexpected(method: &Method, expected: &str) -> Stop {
     Exception::new(Code::CommandInvalid, sentence).at(method.numbers()).into()
 }
 
+/// Who the client is, or else what it is to be told at `connection.open`, which is the same whatever its password.
 async fn log_in<B: Broker>(
     broker: &B,
     address: SocketAddr,
     start_ok: &ConnectionStartOk,
     capabilities: &Capabilities,
-) -> Result<Identity, Stop> {
+) -> Result<Result<Identity, Exception>, Stop> {
     const START_OK: (u16, u16) = (10, 11);
     let mechanism = &start_ok.mechanism;
     let credentials: Credentials = credentials::read(mechanism, &start_ok.response)?;
     let address = address.ip();
     let refused = match broker.authenticate(Login { credentials, address }).await {
-        Ok(identity) => return Ok(identity),
+        Ok(identity) => return Ok(Ok(identity)),
         Err(refused) => refused,
     };
     if let LoginRefused::Unavailable { .. } | LoginRefused::NoPlace(_) = &refused {
-        return Err(Exception::new(Code::ConnectionForced, refused.to_string()).into());
+        return Ok(Err(Exception::new(Code::ConnectionForced, refused.to_string())));
     }
     tracing::warn!(%address, %mechanism, "login refused: {refused}");
     if !capabilities.authentication_failure_close {
@@ -181,7 +203,6 @@ fn tune(wanted: &ConnectionTuneOk, channel_max: u16, frame_max: u32) -> Result<T
 }
 
 fn not_opened(refusal: Refusal, identity: &Identity) -> Exception {
-    const OPEN: (u16, u16) = (10, 40);
     let exception = match refusal {
         Refusal::Forbidden { reason } => Exception::new(Code::NotAllowed, reason),
         Refusal::NotFound { kind: Kind::VirtualHost, .. } => refusal.into(),

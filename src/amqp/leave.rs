@@ -8,6 +8,7 @@ use std::{pin::Pin, time::Duration};
 use ferrymq_core::Session;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
+    sync::watch,
     time::{Instant, Sleep, sleep_until, timeout},
 };
 
@@ -23,14 +24,22 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A client that has nothing under way, and says nothing for so long, is let go.
 const QUIET: Duration = Duration::from_millis(20);
 
+/// Returns when the broker stops.
+pub(crate) async fn begun(mut shutdown: watch::Receiver<bool>) {
+    if shutdown.wait_for(|stop| *stop).await.is_err() {
+        // Nobody is left to say so.
+        std::future::pending::<()>().await;
+    }
+}
+
 /// When a client is let go, whatever it has under way.
 pub(crate) fn deadline() -> Pin<Box<Sleep>> {
     Box::pin(sleep_until(Instant::now() + PATIENCE))
 }
 
 /// What a client is told that is let go.
-pub(crate) fn farewell() -> Stop {
-    Exception::forced("shutdown").into()
+pub(crate) fn farewell() -> Exception {
+    Exception::forced("shutdown")
 }
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
@@ -53,7 +62,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 Ok(Err(stop)) => return stop,
                 Ok(Ok(())) => {}
                 Err(_) if self.has_waiting() || self.any(Channel::has_under_way) => {}
-                Err(_) => return farewell(),
+                Err(_) => return farewell().into(),
             }
         }
     }

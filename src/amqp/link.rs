@@ -522,7 +522,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         if let Some(deadline) = &mut self.leaving
             && deadline.as_mut().poll(cx).is_ready()
         {
-            return Poll::Ready(leave::farewell());
+            return Poll::Ready(leave::farewell().into());
         }
         if let Poll::Ready(stop) = self.poll_patience(cx) {
             return Poll::Ready(stop);

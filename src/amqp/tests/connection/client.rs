@@ -17,6 +17,7 @@ use ferrymq_amqp::{
         QueueDeclare, Table,
     },
 };
+use ferrymq_core::Broker;
 use ferrymq_testkit::FakeBroker;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream},
@@ -51,8 +52,8 @@ impl Client {
     }
 
     /// The same, with what says whether the client has gone.
-    pub(crate) fn watched(
-        broker: &FakeBroker,
+    pub(crate) fn watched<B: Broker>(
+        broker: &B,
         settings: Settings,
         buffer: usize,
         has_gone: fn(&DuplexStream) -> bool,

@@ -1,6 +1,6 @@
 //! From the first byte to the open virtual host, and the end.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
 use ferrymq_amqp::{
     Settings,
@@ -9,11 +9,46 @@ use ferrymq_amqp::{
         FrameKind, Method, PROTOCOL_HEADER, Value,
     },
 };
-use ferrymq_core::Confirmation;
+use ferrymq_core::{
+    Broker, Confirmation, EventSender, Identity, Login, LoginRefused, NoPlace, Refusal, VirtualHostName,
+};
 use ferrymq_testkit::FakeBroker;
-use tokio::{io::AsyncReadExt, time::Instant};
+use tokio::{
+    io::AsyncReadExt,
+    time::{Instant, timeout},
+};
 
 use crate::client::{Client, closed, start_ok};
+
+const STOPS: &str = "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'";
+
+/// A broker that refuses every login so; or, with nothing, never comes to check it.
+#[derive(Clone)]
+struct Refusing(Option<LoginRefused>);
+
+impl Refusing {
+    /// A client that has given its password.
+    async fn client(&self) -> Client {
+        let mut client = Client::watched(self, Settings::default(), 4096, |_| false);
+        client.log_in("guest", "guest").await;
+        client
+    }
+}
+
+impl Broker for Refusing {
+    type Session = <FakeBroker as Broker>::Session;
+
+    async fn authenticate(&self, _: Login) -> Result<Identity, LoginRefused> {
+        match self.0.clone() {
+            Some(refused) => Err(refused),
+            None => pending().await,
+        }
+    }
+
+    async fn open(&self, _: &Identity, _: VirtualHostName, _: EventSender) -> Result<Self::Session, Refusal> {
+        unreachable!("nobody has logged in")
+    }
+}
 
 #[tokio::test]
 async fn another_hello_is_answered_with_ours_and_the_socket_is_closed() {
@@ -80,6 +115,26 @@ async fn a_wrong_password_closes_the_socket_of_who_does_not() {
     client.method(0).await;
     client.send(0, ConnectionStartOk { client_properties: Default::default(), ..start_ok("guest", "wrong") }).await;
     client.socket_closed().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_refused_only_for_now_is_told_at_open() {
+    let unavailable = LoginRefused::Unavailable { reason: "it starts".into() };
+    for refused in [unavailable, LoginRefused::NoPlace(NoPlace::Full { taken: 3 })] {
+        let text = format!("CONNECTION_FORCED - {refused}");
+        let mut client = Refusing(Some(refused)).client().await;
+        client.tune(0, 0, 0).await;
+        assert_eq!(client.connection_closed().await, closed(320, &text));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_refused_only_for_now_has_no_more_time_than_any_handshake() {
+    let start = Instant::now();
+    let mut client = Refusing(Some(LoginRefused::NoPlace(NoPlace::Full { taken: 3 }))).client().await;
+    assert!(matches!(client.method(0).await, Method::ConnectionTune(_)));
+    client.socket_closed().await;
+    assert_eq!(start.elapsed().as_secs(), 10);
 }
 
 #[tokio::test]
@@ -171,8 +226,51 @@ async fn a_broker_that_stops_tells_its_clients() {
     let broker = FakeBroker::new();
     let client = Client::with_channel(&broker).await;
     client.shutdown.send_replace(true);
-    let text = "CONNECTION_FORCED - broker forced connection closure with reason 'shutdown'";
-    assert_eq!(client.connection_closed().await, closed(320, text));
+    assert_eq!(client.connection_closed().await, closed(320, STOPS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_stops_says_so_at_open_whatever_the_password() {
+    for password in ["guest", "wrong"] {
+        let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+        client.bytes(&PROTOCOL_HEADER).await;
+        client.method(0).await;
+        client.shutdown.send_replace(true);
+        client.send(0, start_ok("guest", password)).await;
+        client.tune(0, 0, 0).await;
+        assert_eq!(client.connection_closed().await, closed(320, STOPS));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_stops_does_not_wait_for_a_password_to_be_checked() {
+    let mut client = Refusing(None).client().await;
+    assert!(timeout(Duration::from_secs(2), client.any_frame()).await.is_err());
+    client.shutdown.send_replace(true);
+    client.tune(0, 0, 0).await;
+    assert_eq!(client.connection_closed().await, closed(320, STOPS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_stops_opens_nothing_for_who_has_logged_in() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.log_in("guest", "guest").await;
+    client.method(0).await;
+    client.shutdown.send_replace(true);
+    client.send(0, ConnectionTuneOk::default()).await;
+    client.send(0, ConnectionOpen { virtual_host: "/".into(), ..Default::default() }).await;
+    assert_eq!(client.connection_closed().await, closed(320, STOPS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_stops_waits_a_second_for_a_handshake() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.bytes(&PROTOCOL_HEADER).await;
+    client.method(0).await;
+    let began = Instant::now();
+    client.shutdown.send_replace(true);
+    client.socket_closed().await;
+    assert_eq!(began.elapsed().as_millis() / 100, 10);
 }
 
 #[tokio::test(start_paused = true)]
