@@ -189,11 +189,27 @@ fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
 }
 
 /// Whether a claim was made empty for this resource, and does not go anyway. One that is older is of an earlier cluster, and was
-/// kept; one that was given, or is in doubt, may hold another cluster.
+/// kept; one that was given, or is in doubt, may hold another cluster. Times are in whole seconds, and the first claims are often
+/// of the same one as the resource: which came first is not known then, so it must have no volume, or one that was made for it.
 pub(super) fn was_made_for(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
-    let is_newer =
-        claim.creation_timestamp().zip(resource.creation_timestamp()).is_some_and(|(made, since)| made > since);
-    is_newer && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim) && !is_in_doubt(claim)
+    let began_empty = !has_volume(claim) || was_made_empty(resource, claim);
+    let times = claim.creation_timestamp().zip(resource.creation_timestamp());
+    let is_new = times.is_some_and(|(made, since)| made > since || (made == since && began_empty));
+    is_new && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim) && !is_in_doubt(claim)
+}
+
+/// Whether a claim names a volume, or has got one.
+pub(super) fn has_volume(claim: &PersistentVolumeClaim) -> bool {
+    claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
+}
+
+/// Whether a volume was made for this very claim, and that for this resource. A provisioner names what it makes after the uid of
+/// the claim; a volume that was there before, free or reserved, has another name, and may hold anything.
+pub(super) fn was_made_empty(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
+    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
+    volume.zip(claim.metadata.uid.as_deref()).is_some_and(|(volume, uid)| volume.ends_with(uid))
+        && !was_given(resource, claim)
+        && !is_in_doubt(claim)
 }
 
 /// Whether a claim was found to have a volume that may be of another cluster.

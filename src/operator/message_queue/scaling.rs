@@ -19,6 +19,7 @@ use crate::{
     message_queue::{
         act::{client, serving},
         dereference::Observed,
+        reclaim::has_volume,
         scale::Step,
         second_owner,
     },
@@ -231,7 +232,9 @@ async fn clear(
     let claim = observed.claims.get(&ordinal).filter(|claim| claim.metadata.deletion_timestamp.is_none());
     let Some(claim) = claim else { return Ok(()) };
     let name = claim.name_any();
-    let preconditions = Preconditions { uid: claim.uid(), resource_version: None };
+    // One that had no volume may have got one since, which holds anything.
+    let resource_version = claim.resource_version().filter(|_| !has_volume(claim));
+    let preconditions = Preconditions { uid: claim.uid(), resource_version };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     match claims(resource, context).delete(&name, &parameters).await {
         Ok(_) => {
@@ -252,6 +255,11 @@ fn claims(resource: &MessageQueue, context: &Context) -> Api<PersistentVolumeCla
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    };
+
     use kube::{Client, client::Body};
     use serde_json::Value;
 
@@ -282,6 +290,41 @@ mod tests {
             observed.claims.get_mut(&2).unwrap().metadata.resource_version = Some(read.to_owned());
             let marked = mark(&resource, &observed, 2, Some("c"), &context).await;
             assert_eq!(marked.is_err_and(|error| error.is_conflict()), is_refused, "{read}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_claim_that_had_no_volume_stays_where_it_has_changed_since() {
+        let deleted = Arc::new(AtomicBool::new(false));
+        let noted = Arc::clone(&deleted);
+        // The claim that is there has version 8.
+        let server = move |request: http::Request<Body>| {
+            let noted = Arc::clone(&noted);
+            async move {
+                let deletes = *request.method() == http::Method::DELETE;
+                let body = request.into_body().collect_bytes().await.unwrap();
+                let options: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let is_so = options["preconditions"]["resourceVersion"].as_str().is_none_or(|version| version == "8");
+                noted.fetch_or(deletes && is_so, Ordering::Relaxed);
+                let (code, answer): (u16, Value) = if is_so {
+                    (200, json!({"kind": "Status", "status": "Success"}))
+                } else {
+                    (409, json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "modified"}))
+                };
+                let answer = http::Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
+                Ok::<_, tower::BoxError>(answer.unwrap())
+            }
+        };
+        let stores =
+            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let (resource, mut observed) = (resource("{storage: {size: 1Gi}}"), rolling(["new", "new", "new"]));
+        for (read, volume, goes) in [("7", None, false), ("8", None, true), ("7", Some("v"), true)] {
+            let metadata = json!({"name": "data-orders-3", "resourceVersion": read});
+            let claim = json!({"metadata": metadata, "spec": {"volumeName": volume}});
+            observed.claims.insert(3, serde_json::from_value(claim).unwrap());
+            clear(&resource, &observed, 3, ("VolumeDeleted", EMPTY), &context).await.unwrap();
+            assert_eq!(deleted.swap(false, Ordering::Relaxed), goes, "{read} {volume:?}");
         }
     }
 }

@@ -3,7 +3,7 @@
 //! certain that they hold nothing. See docs/decisions/0014-machines-that-are-gone.md. Pure.
 
 use ferrymq_admin_api::NodeStatus;
-use ferrymq_api::{Cluster, FormationRecord, MessageQueue};
+use ferrymq_api::{Cluster, FormationRecord};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
         dereference::{Observed, is_ready},
         forming::{is_empty, is_unformed, is_unheard, unchanged_members},
         machines::{LostVolume, command_to_give_up},
-        reclaim,
+        reclaim::{was_given, was_made_empty},
         volumes::is_bound,
     },
     names,
@@ -58,21 +58,12 @@ pub(super) fn lost_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) 
 pub(super) fn is_nothing_begun(observed: &Observed) -> bool {
     let Some(resource) = observed.resource.as_ref() else { return false };
     let is_new = |claim: &PersistentVolumeClaim| {
-        if is_bound(claim) { was_made_empty(resource, claim) } else { !reclaim::was_given(resource, claim) }
+        if is_bound(claim) { was_made_empty(resource, claim) } else { !was_given(resource, claim) }
     };
     resource.status.as_ref().is_none_or(|status| status.formation.is_none())
         && observed.brokers.values().flatten().all(is_unformed)
         && observed.pods.iter().all(|(ordinal, pod)| !is_ready(pod) && observed.claims.contains_key(ordinal))
         && observed.claims.values().all(is_new)
-}
-
-/// Whether a volume was made for this very claim, and that for this resource. A provisioner names what it makes after the uid of
-/// the claim; a volume that was there before, free or reserved, has another name, and may hold anything.
-fn was_made_empty(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> bool {
-    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
-    volume.zip(claim.metadata.uid.as_deref()).is_some_and(|(volume, uid)| volume.ends_with(uid))
-        && !reclaim::was_given(resource, claim)
-        && !reclaim::is_in_doubt(claim)
 }
 
 #[cfg(test)]
@@ -194,6 +185,32 @@ mod tests {
         let mut observed = crowded(Value::Null);
         (observed.pods, observed.brokers) = (rolling(["new", "new", "new"]).pods, BTreeMap::new());
         assert_eq!(pods(&observed), 5, "they serve, though neither the status nor a broker says so");
+    }
+
+    #[test]
+    fn a_claim_beyond_replicas_of_the_same_second_as_the_resource_goes_where_it_brought_nothing_along() {
+        let mut observed = Observed { resource: lost(Value::Null).resource, ..rolling(["new", "new", "new"]) };
+        let pending = |made: &str, spec: Value| PersistentVolumeClaim {
+            spec: from_value(spec).unwrap(),
+            status: None,
+            ..claim(made, "")
+        };
+        let mut doubted = claim(MADE, "pvc-u");
+        doubted.metadata.annotations.get_or_insert_default().insert(names::FOREIGN_ANNOTATION.into(), "true".into());
+        for (surplus, goes) in [
+            (claim(MADE, "pvc-u"), true),
+            (pending(MADE, json!({})), true),
+            (claim(MADE, "disk-7"), false),
+            (pending(MADE, json!({"volumeName": "disk-7"})), false),
+            (pending(MADE, json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}})), false),
+            (doubted, false),
+            (claim(EARLIER, "pvc-u"), false),
+            (pending(EARLIER, json!({})), false),
+        ] {
+            observed.claims.insert(3, surplus);
+            let step = if goes { scale::Step::Clear(3) } else { scale::Step::None };
+            assert_eq!(scale::decide(&cluster(THREE), &observed).step, step, "{:?}", observed.claims[&3]);
+        }
     }
 
     #[test]

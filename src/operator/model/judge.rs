@@ -383,13 +383,14 @@ impl World {
         });
         let outdated = outdated.count();
         let mut claims = self.objects.of("persistentvolumeclaims");
-        // What an earlier resource retained, and this one never took in, is not the operator's to delete.
+        // What an earlier resource retained, and this one never took in, is not the operator's to delete. A claim of the same
+        // second is, as every volume here is made for its claim.
         claims.retain(|(name, claim)| {
-            let is_newer =
-                claim["metadata"]["creationTimestamp"].as_str() > cluster["metadata"]["creationTimestamp"].as_str();
+            let is_new =
+                claim["metadata"]["creationTimestamp"].as_str() >= cluster["metadata"]["creationTimestamp"].as_str();
             let came_in =
                 claim["spec"]["volumeName"].as_str().is_some_and(|volume| self.brokers.cluster_of(volume).is_some());
-            is_newer || came_in || (0..replicas).any(|ordinal| *name == format!("data-orders-{ordinal}"))
+            is_new || came_in || (0..replicas).any(|ordinal| *name == format!("data-orders-{ordinal}"))
         });
         let sizes =
             claims.iter().filter(|(_, claim)| claim["status"]["capacity"]["storage"] != spec["storage"]["size"]);
