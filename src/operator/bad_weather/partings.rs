@@ -443,6 +443,7 @@ async fn no_volume_goes_while_the_broker_on_one_that_was_given_has_not_answered(
         (before, json!({}), json!({}), false),
         (before, chosen.clone(), named.clone(), true),
         (after, json!({}), named, true),
+        (after, json!({}), json!({"selector": {"matchLabels": {"restored": "1"}}}), true),
         (after, chosen, cloned, true),
     ] {
         let server = with_claim(Weather::Fine);

@@ -316,11 +316,12 @@ fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> boo
 }
 
 /// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
-/// named by somebody.
+/// named or selected by somebody.
 pub(super) fn was_given(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
     let was_there = is_older(claim, resource) || !claim.annotations().contains_key(CHOSEN_ANNOTATION);
-    spec.data_source.is_some() || spec.data_source_ref.is_some() || (spec.volume_name.is_some() && was_there)
+    let asks_for_one = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
+    asks_for_one || (spec.volume_name.is_some() && was_there)
 }
 
 fn is_older(claim: &PersistentVolumeClaim, resource: &impl Resource) -> bool {

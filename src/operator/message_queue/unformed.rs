@@ -203,6 +203,7 @@ mod tests {
             (claim(MADE, "disk-7"), false),
             (pending(MADE, json!({"volumeName": "disk-7"})), false),
             (pending(MADE, json!({"dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}})), false),
+            (pending(MADE, json!({"selector": {"matchLabels": {"restored": "3"}}})), false),
             (doubted, false),
             (claim(EARLIER, "pvc-u"), false),
             (pending(EARLIER, json!({})), false),
