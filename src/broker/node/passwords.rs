@@ -4,7 +4,8 @@
 //! That no answer comes at once is an answer too. So a password that was right waits for its turn like any other, but for
 //! addresses from which it was brought before.
 //!
-//! A check that has begun cannot be stopped. So its turns are its own, and end with it also where whoever logs in has gone.
+//! A check that has begun cannot be stopped. So its turns are its own and end with it, and what it finds is remembered, also
+//! where whoever logs in has gone.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -40,9 +41,12 @@ pub(super) struct HashError(String);
 /// Checks passwords, and remembers by keyed hashes which were right and which wrong.
 pub(super) struct Passwords {
     key: RandomState,
-    known: Mutex<Known>,
+    known: Arc<Mutex<Known>>,
     addresses: Turns<IpAddr>,
     users: Turns<String>,
+    /// Strangers wait here, and only as many as there are places go on to those. So a new password is hashed behind no more of
+    /// them than that, however many there are, and needs no memory for a place of its own.
+    line: Arc<Semaphore>,
     places: Arc<Semaphore>,
     #[cfg(test)]
     checks: std::sync::atomic::AtomicUsize,
@@ -65,9 +69,10 @@ impl Default for Passwords {
     fn default() -> Self {
         Self {
             key: RandomState::new(),
-            known: Mutex::default(),
+            known: Arc::default(),
             addresses: Turns::default(),
             users: Turns::default(),
+            line: Arc::new(Semaphore::new(AT_A_TIME)),
             places: Arc::new(Semaphore::new(AT_A_TIME)),
             #[cfg(test)]
             checks: Default::default(),
@@ -110,40 +115,49 @@ impl Passwords {
                 tokio::time::sleep(PAUSE).await;
             }
         });
-        self.check(login, given, verdict).await
+        let tell = move |right: bool| {
+            // Nobody hears it where the node stops.
+            let _ = verdict.send(right);
+        };
+        let turn_of_user = self.users.take(login.0.to_owned()).await;
+        // Somebody else may have brought the same one meanwhile.
+        if let Some(right) = self.known().says(login.0, given) {
+            tell(right);
+            return right;
+        }
+        // Never closed.
+        let first_in_line = self.line.clone().acquire_owned().await;
+        let end_turns = move |right: bool| {
+            tell(right);
+            drop((turn_of_user, first_in_line));
+        };
+        self.check(login, given, address, end_turns).await
     }
 
-    /// Tells the verdict as well, also where nobody waits any more for a check that has begun.
+    /// Remembers the verdict, and then ends the turns with it: also where nobody waits any more for a check that has begun.
     async fn check(
         &self,
         (user, stored, password): (&str, &str, &str),
         given: u64,
-        verdict: oneshot::Sender<bool>,
+        address: IpAddr,
+        end_turns: impl FnOnce(bool) + Send + 'static,
     ) -> bool {
-        let tell = move |right: bool| {
-            // Nobody hears it where the node stops.
-            let _ = verdict.send(right);
-            right
-        };
-        let turn_of_user = self.users.take(user.to_owned()).await;
-        // Somebody else may have brought the same one meanwhile.
-        if let Some(right) = self.known().says(user, given) {
-            return tell(right);
-        }
         // Never closed.
         let place = self.places.clone().acquire_owned().await;
         #[cfg(test)]
         self.checks.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let (hash, password) = (stored.to_owned(), password.to_owned());
+        let (user, hash, password) = (user.to_owned(), stored.to_owned(), password.to_owned());
+        let known = self.known.clone();
         let checked = task::blocking(move || {
+            let _place = place;
             let parsed = PasswordHash::new(&hash);
             let right =
                 parsed.is_ok_and(|parsed| Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok());
-            (tell(right), (turn_of_user, place))
+            known.lock().unwrap_or_else(PoisonError::into_inner).learn(&user, given, address, right);
+            end_turns(right);
+            right
         });
-        let Ok((right, _turns)) = checked.await else { return false };
-        self.known().learn(user, given, right);
-        right
+        checked.await.unwrap_or(false)
     }
 
     /// Hashes a password with Argon2id, not more than a few at a time. Takes tens of milliseconds.
@@ -191,9 +205,10 @@ impl Known {
         }
     }
 
-    fn learn(&mut self, user: &str, given: u64, right: bool) {
+    fn learn(&mut self, user: &str, given: u64, address: IpAddr, right: bool) {
         if right {
             self.right.insert(user.to_owned(), Right { given, from: VecDeque::new() });
+            self.came_from(user, given, address);
             return;
         }
         if self.wrong.len() == MOST_WRONG {
@@ -227,8 +242,8 @@ impl<K: Eq + Hash> Turns<K> {
 mod tests {
     use std::pin::pin;
 
-    use futures::{future::join_all, poll};
-    use tokio::time::Instant;
+    use futures::{FutureExt as _, future::join_all, poll};
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
@@ -311,6 +326,33 @@ mod tests {
             assert!(poll!(pin!(login)).is_pending());
         }
         assert!(checks(&passwords) < 10, "{} at a time", checks(&passwords));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_password_is_hashed_before_the_strangers_that_wait() {
+        let passwords = Passwords::default();
+        let users: Vec<String> = (0..20).map(|guess| format!("user-{guess}")).collect();
+        let mut waiting = Vec::new();
+        for (last, user) in (0..20).zip(&users) {
+            let mut login = Box::pin(passwords.is_right(user, None, "guess", IpAddr::from([10, 0, 0, last])));
+            // It gets no further than this, so that whoever is behind it waits for good.
+            assert!(login.as_mut().now_or_never().is_none());
+            waiting.push(login);
+        }
+        timeout(PAUSE, passwords.hash("secret".into())).await.unwrap().unwrap();
+        drop(waiting);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_that_is_given_up_during_its_check_gets_in_at_once_the_next_time() {
+        let passwords = Passwords::default();
+        let stored = passwords.hash("secret".into()).await.unwrap();
+        let login = || passwords.is_right("billing", Some(&stored), "secret", NEAR).now_or_never();
+        let _ = login();
+        // The check has this turn until it ends.
+        let _turn = timeout(PAUSE, passwords.users.take("billing".to_owned())).await.unwrap();
+        let _of_a_guess = timeout(PAUSE, passwords.addresses.take(NEAR)).await.unwrap();
+        assert_eq!(login(), Some(true));
     }
 
     #[tokio::test]
