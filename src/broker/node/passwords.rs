@@ -2,7 +2,8 @@
 //! others: a password that was right or wrong is not checked again, and strangers wait for each other by address and by user.
 //!
 //! That no answer comes at once is an answer too. So a password that was right waits for its turn like any other, but for
-//! addresses from which it was brought before.
+//! addresses from which it was brought before. Where the user has another hash since, it is checked again, before all strangers:
+//! the same password gets a new salt whenever it is told.
 //!
 //! A check that has begun cannot be stopped. So its turns are its own and end with it, and what it finds is remembered, also
 //! where whoever logs in has gone.
@@ -44,6 +45,8 @@ pub(super) struct Passwords {
     known: Arc<Mutex<Known>>,
     addresses: Turns<IpAddr>,
     users: Turns<String>,
+    /// Of users whose password was right by another hash. No guess has one of these.
+    returning: Turns<String>,
     /// Strangers wait here, and only as many as there are places go on to those. So a new password is hashed behind no more of
     /// them than that, however many there are, and needs no memory for a place of its own.
     line: Arc<Semaphore>,
@@ -61,8 +64,17 @@ struct Known {
 
 /// A password that was right, and where it was brought from.
 struct Right {
-    given: u64,
+    given: Given,
     from: VecDeque<IpAddr>,
+}
+
+/// A password that was brought for a user, as keyed hashes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Given {
+    /// With the hash that the user has. Only this says whether it is right.
+    against_stored: u64,
+    /// Whatever hash the user has. This says no more than who need not wait.
+    text: u64,
 }
 
 impl Default for Passwords {
@@ -72,6 +84,7 @@ impl Default for Passwords {
             known: Arc::default(),
             addresses: Turns::default(),
             users: Turns::default(),
+            returning: Turns::default(),
             line: Arc::new(Semaphore::new(AT_A_TIME)),
             places: Arc::new(Semaphore::new(AT_A_TIME)),
             #[cfg(test)]
@@ -85,14 +98,19 @@ impl Passwords {
     /// as long to find out.
     pub(super) async fn is_right(&self, user: &str, stored: Option<&str>, password: &str, address: IpAddr) -> bool {
         let stored = stored.unwrap_or(NOBODYS);
-        let given = self.key.hash_one((user, stored, password));
+        let login = (user, stored, password);
+        let given = Given { against_stored: self.key.hash_one(login), text: self.key.hash_one((user, password)) };
         // Also for where it came from before. Else each new pod would wait in the turn of its /64, and any neighbour that
         // guesses could keep it out.
         let address = counted_as(address);
-        let known = self.known().says_at_once(user, given, address);
+        let (known, came_before) = {
+            let known = self.known();
+            (known.says(user, given), known.came_before(user, given, address))
+        };
         let right = match known {
-            Some(right) => right,
-            None => self.in_turn((user, stored, password), given, address).await,
+            Some(right) if came_before || !right => right,
+            None if came_before => self.again(login, given, address).await,
+            _ => self.in_turn(login, given, address).await,
         };
         if right {
             self.known().came_from(user, given, address);
@@ -102,8 +120,18 @@ impl Passwords {
         right
     }
 
+    /// Finds out whether a password that was right still is, by the hash that the user has now. That is one check for each hash,
+    /// and for a password that was replaced one more whenever [`MOST_WRONG`] other wrong ones have come since.
+    async fn again(&self, login: (&str, &str, &str), given: Given, address: IpAddr) -> bool {
+        let turn = self.returning.take(login.0.to_owned()).await;
+        if let Some(right) = self.known().says(login.0, given) {
+            return right;
+        }
+        self.check(login, given, address, move |_| drop(turn)).await
+    }
+
     /// Finds it out in the turn of an address. One that is not known costs that a pause, unless it turns out to be right.
-    async fn in_turn(&self, login: (&str, &str, &str), given: u64, address: IpAddr) -> bool {
+    async fn in_turn(&self, login: (&str, &str, &str), given: Given, address: IpAddr) -> bool {
         let turn = self.addresses.take(address).await;
         if let Some(right) = self.known().says(login.0, given) {
             return right;
@@ -138,7 +166,7 @@ impl Passwords {
     async fn check(
         &self,
         (user, stored, password): (&str, &str, &str),
-        given: u64,
+        given: Given,
         address: IpAddr,
         end_turns: impl FnOnce(bool) + Send + 'static,
     ) -> bool {
@@ -184,20 +212,19 @@ impl Passwords {
 
 impl Known {
     /// Whether a password is right, where that is known.
-    fn says(&self, user: &str, given: u64) -> Option<bool> {
+    fn says(&self, user: &str, given: Given) -> Option<bool> {
         if self.right.get(user).is_some_and(|right| right.given == given) {
             return Some(true);
         }
-        self.wrong.contains(&given).then_some(false)
+        self.wrong.contains(&given.against_stored).then_some(false)
     }
 
-    /// The same, where this address may hear it out of its turn.
-    fn says_at_once(&self, user: &str, given: u64, address: IpAddr) -> Option<bool> {
-        let came_before = self.right.get(user).is_some_and(|right| right.from.contains(&address));
-        self.says(user, given).filter(|&right| came_before || !right)
+    /// Whether this password was the one that was right last, by whatever hash, and was brought from this address.
+    fn came_before(&self, user: &str, given: Given, address: IpAddr) -> bool {
+        self.right.get(user).is_some_and(|right| right.given.text == given.text && right.from.contains(&address))
     }
 
-    fn came_from(&mut self, user: &str, given: u64, address: IpAddr) {
+    fn came_from(&mut self, user: &str, given: Given, address: IpAddr) {
         let Some(right) = self.right.get_mut(user) else { return };
         if right.given == given && !right.from.contains(&address) {
             right.from.truncate(MOST_ADDRESSES - 1);
@@ -205,16 +232,18 @@ impl Known {
         }
     }
 
-    fn learn(&mut self, user: &str, given: u64, address: IpAddr, right: bool) {
+    fn learn(&mut self, user: &str, given: Given, address: IpAddr, right: bool) {
         if right {
-            self.right.insert(user.to_owned(), Right { given, from: VecDeque::new() });
+            let same = self.right.remove(user).filter(|before| before.given.text == given.text);
+            let from = same.map(|before| before.from).unwrap_or_default();
+            self.right.insert(user.to_owned(), Right { given, from });
             self.came_from(user, given, address);
             return;
         }
         if self.wrong.len() == MOST_WRONG {
             self.wrong.pop_front();
         }
-        self.wrong.push_back(given);
+        self.wrong.push_back(given.against_stored);
     }
 }
 
@@ -353,6 +382,42 @@ mod tests {
         let _turn = timeout(PAUSE, passwords.users.take("billing".to_owned())).await.unwrap();
         let _of_a_guess = timeout(PAUSE, passwords.addresses.take(NEAR)).await.unwrap();
         assert_eq!(login(), Some(true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_got_in_before_waits_for_no_guess_where_the_same_password_has_a_new_salt() {
+        let passwords = Passwords::default();
+        let first = passwords.hash("secret".into()).await.unwrap();
+        for address in [NEAR, FAR] {
+            assert!(passwords.is_right("billing", Some(&first), "secret", address).await);
+        }
+        let second = passwords.hash("secret".into()).await.unwrap();
+        let changed = passwords.hash("another".into()).await.unwrap();
+        let _of_guesses = (
+            passwords.addresses.take(NEAR).await,
+            passwords.addresses.take(FAR).await,
+            passwords.users.take("billing".to_owned()).await,
+            passwords.line.acquire_many(u32::try_from(AT_A_TIME).unwrap()).await.unwrap(),
+        );
+        for (stored, is_right) in [(&second, true), (&changed, false)] {
+            let before = checks(&passwords);
+            for address in [NEAR, FAR] {
+                let logins = (0..10).map(|_| passwords.is_right("billing", Some(stored.as_str()), "secret", address));
+                assert_eq!(timeout(PAUSE * 2, join_all(logins)).await.unwrap(), [is_right; 10]);
+            }
+            assert_eq!(checks(&passwords), before + 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_addresses_of_a_password_do_not_count_for_the_next_one() {
+        let passwords = Passwords::default();
+        let old = passwords.hash("secret".into()).await.unwrap();
+        let new = passwords.hash("another".into()).await.unwrap();
+        assert!(passwords.is_right("billing", Some(&old), "secret", NEAR).await);
+        assert!(passwords.is_right("billing", Some(&new), "another", FAR).await);
+        let _of_a_guess = passwords.addresses.take(NEAR).await;
+        assert_eq!(passwords.is_right("billing", Some(&new), "another", NEAR).now_or_never(), None);
     }
 
     #[tokio::test]

@@ -110,9 +110,9 @@ mod tests {
     use super::*;
     use crate::node::fixture::{lead_catalogue, leader};
 
-    fn login(password: &str) -> Login {
+    fn login(password: &str, address: Ipv4Addr) -> Login {
         let credentials = Credentials { user: "app".into(), password: password.into() };
-        Login { credentials, address: Ipv4Addr::LOCALHOST.into() }
+        Login { credentials, address: address.into() }
     }
 
     #[tokio::test]
@@ -125,12 +125,14 @@ mod tests {
             let user = UserRecord { password_hash, loopback_only: false };
             group.machine().catalogue.apply(Command::PutUser { name: "app".into(), user });
         };
-        for (next, gets_in) in [("another", false), ("secret", true)] {
+        for (next, gets_in, last) in [("another", false, 1), ("secret", true, 2)] {
+            // One from which the password has not come before.
+            let address = Ipv4Addr::new(10, 0, 0, last);
             put(node.passwords.hash("secret".into()).await.unwrap());
             let next = node.passwords.hash(next.into()).await.unwrap();
             // It keeps the turn of the address.
-            assert!(node.check_password(login("guess")).now_or_never().is_none());
-            let mut waiting = Box::pin(node.check_password(login("secret")));
+            assert!(node.check_password(login("guess", address)).now_or_never().is_none());
+            let mut waiting = Box::pin(node.check_password(login("secret", address)));
             assert!(waiting.as_mut().now_or_never().is_none());
             put(next);
             let refused = timeout(Duration::from_secs(30), waiting).await.unwrap().err();
