@@ -58,6 +58,9 @@ pub enum AuthorityError {
     /// The authority's certificate is none of an authority.
     #[error("the certificate is none of an authority; delete it, and a new one is made")]
     NoAuthority,
+    /// The key is not that of the authority's certificate: nobody would take what it signs.
+    #[error("the key is not that of the certificate authority; empty it, and a new authority is made")]
+    OtherKey,
     /// What was asked for cannot be in a certificate.
     #[error("the certificate cannot be made")]
     Certificate(#[source] rcgen::Error),
@@ -80,16 +83,19 @@ impl Authority {
         Self::read(&certificate.pem(), &key.serialize_pem())
     }
 
-    /// An authority that was made before.
+    /// An authority that was made before. Of several certificates it is the first.
     ///
     /// # Errors
     ///
-    /// [`AuthorityError::Authority`], [`AuthorityError::NoAuthority`].
+    /// [`AuthorityError::Authority`], [`AuthorityError::NoAuthority`], [`AuthorityError::OtherKey`].
     pub fn read(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
         let pem = Issued { certificate: certificate.to_owned(), key: key.to_owned() };
         let key = KeyPair::from_pem(key).map_err(AuthorityError::Authority)?;
         let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok().filter(has_writable_name);
         let der = der.ok_or(AuthorityError::Authority(rcgen::Error::CouldNotParseCertificate))?;
+        if !is_key_of(&key, &der) {
+            return Err(AuthorityError::OtherKey);
+        }
         let issuer = Issuer::from_ca_cert_der(&der, key).map_err(AuthorityError::Authority)?;
         let certificate = Certificate::read(&der).filter(|certificate| certificate.is_authority);
         Ok(Self { issuer, certificate: certificate.ok_or(AuthorityError::NoAuthority)?, pem })
@@ -134,6 +140,12 @@ impl Authority {
         let certificate = parameters.signed_by(&key, &self.issuer).map_err(failed)?;
         Ok(Issued { certificate: certificate.pem(), key: key.serialize_pem() })
     }
+}
+
+/// Whether a certificate is for this key. rcgen signs with any.
+fn is_key_of(key: &KeyPair, der: &CertificateDer<'_>) -> bool {
+    let Ok((_, parsed)) = X509Certificate::from_der(der) else { return false };
+    parsed.public_key().subject_public_key.data[..] == *key.public_key_raw()
 }
 
 /// Whether an authority's name can be written into what it signs. rcgen reads more names than it writes, and panics at the others.

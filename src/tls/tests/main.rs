@@ -10,8 +10,8 @@ use std::{
 };
 
 use ferrymq_tls::{
-    Authority, CA_FILE, CERTIFICATE_FILE, Certificate, ClientSide, ClusterSide, Files, Identity, IdentityError, Issued,
-    KEY_FILE, POLL, Reloaded, ServerName, Trust, Usage,
+    Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, ClientSide, ClusterSide, Files, Identity,
+    IdentityError, Issued, KEY_FILE, POLL, Reloaded, ServerName, Trust, Usage,
 };
 use tempfile::TempDir;
 use tokio::{
@@ -124,6 +124,16 @@ fn an_authority_that_is_read_again_signs_as_before() {
     let certificate = issued(&read, "a.b");
     assert!(Certificate::read_pem(certificate.certificate.as_bytes()).unwrap().is_from(&made.certificate));
     assert!(!Certificate::read_pem(certificate.certificate.as_bytes()).unwrap().is_from(&authority().certificate));
+}
+
+#[test]
+fn an_authority_is_read_only_with_the_key_of_its_first_certificate() {
+    let (own, other) = (authority().pem().clone(), authority().pem().clone());
+    let chain = format!("{}{}", own.certificate, other.certificate);
+    for certificate in [&own.certificate, &chain] {
+        assert!(Authority::read(certificate, &own.key).is_ok());
+        assert!(matches!(Authority::read(certificate, &other.key), Err(AuthorityError::OtherKey)));
+    }
 }
 
 /// Whoever may write the Secrets of a namespace can put one there.
