@@ -140,10 +140,14 @@ async fn before_gap(archive: &Archive, group: u32, firsts: &[u64], gap: Gap, upt
     // Nothing came between the last entry that is wanted and the gap, or nobody asks for a time.
     let all_before = gap.from.checked_sub(1).map_or(upto, Upto::Index);
     let Upto::Time(time) = upto else { return Ok(all_before) };
+    // Whatever the base says: a leader that began with the gap may not have known until when the log goes.
+    if reaches(archive, group, firsts, gap.from, time).await? {
+        return Ok(upto);
+    }
     if time > gap.complete_until {
         return Err(SourceError::Gap { group });
     }
-    Ok(if reaches(archive, group, firsts, gap.from, time).await? { upto } else { all_before })
+    Ok(all_before)
 }
 
 /// Whether the parts that begin before an entry have a command of this time, or of a later one.
@@ -275,6 +279,24 @@ mod tests {
 
     async fn end_of(archive: &Archive, upto: Upto) -> Upto {
         source(archive, 7, upto).await.unwrap().unwrap().upto
+    }
+
+    /// Its leader was new, and the last part of the log had no command.
+    #[tokio::test]
+    async fn a_time_that_the_log_reaches_is_restored_though_the_base_does_not_say_when_its_gap_began() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        archive.put_log(commands_at(&[10, 20])).await.unwrap();
+        let entries = vec![Entry { term: 1, time: 0, command: None }];
+        archive.put_log(LogPart { group: 7, first: 2, term_before: 1, entries }).await.unwrap();
+        let gap = Some(Gap { from: 3, complete_until: 0 });
+        archive.put_base(&Base { complete_at: 100, gap, ..base_at(9) }).await.unwrap();
+        archive.put_log(LogPart { first: 10, ..commands_at(&[110]) }).await.unwrap();
+        for time in [15, 20] {
+            assert_eq!(end_of(&archive, Upto::Time(time)).await, Upto::Time(time));
+        }
+        let within = source(&archive, 7, Upto::Time(21)).await;
+        assert!(matches!(within, Err(SourceError::Gap { group: 7 })), "{within:?}");
     }
 
     #[tokio::test]
