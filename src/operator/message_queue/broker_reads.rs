@@ -70,25 +70,25 @@ fn tellers(brokers: &BTreeMap<u32, Result<NodeStatus, String>>) -> Vec<u32> {
     all.into_iter().map(|(_, ordinal)| ordinal).collect()
 }
 
-/// What the cluster looks like from the first broker that tells.
+/// What the cluster looks like from the first broker that tells, and which one that is; or why none does.
 pub(crate) async fn view(
     pods: &BTreeMap<u32, Pod>,
     brokers: &BTreeMap<u32, Result<NodeStatus, String>>,
     credentials: &Credentials,
     connections: &Connections,
-) -> (Option<ClusterStatus>, Option<String>) {
+) -> (Option<ClusterStatus>, Option<u32>, Option<String>) {
     let mut why = None;
     for ordinal in tellers(brokers) {
         let (Some(address), Some(trust)) = (pods.get(&ordinal).and_then(address), &credentials.trust) else { continue };
         match connections.to(&address, &credentials.token, trust) {
             Ok(client) => match client.with_timeout(PATIENCE_FOR_ALL).cluster().await {
-                Ok(view) => return (Some(view), None),
+                Ok(view) => return (Some(view), Some(ordinal), None),
                 Err(error) => why = Some(chain(&error)),
             },
             Err(error) => why = Some(error.to_string()),
         }
     }
-    (None, why)
+    (None, None, why)
 }
 
 #[cfg(test)]

@@ -84,8 +84,10 @@ pub(crate) struct Observed {
     pub(crate) strangers: Vec<u32>,
     /// What the brokers say of themselves, by ordinal; why not, where they do not.
     pub(crate) brokers: BTreeMap<u32, Result<NodeStatus, String>>,
-    /// What the cluster looks like from a broker that serves.
+    /// What the cluster looks like from a broker that serves; where none of those tells, from one that stops or starts.
     pub(crate) view: Option<ClusterStatus>,
+    /// The broker whose view that is.
+    pub(crate) teller: Option<u32>,
     /// Why there is no view, where a broker serves and was asked.
     pub(crate) view_error: Option<String>,
     /// Its backups, where that is known.
@@ -144,6 +146,12 @@ impl Observed {
             && self.pods.get(&ordinal).is_some_and(is_ready)
     }
 
+    /// Whether the view is of a broker that does not serve. Its catalogue may be as old as its snapshot, also where it names a
+    /// leader, which it hears of from the others.
+    pub(crate) fn may_view_be_old(&self) -> bool {
+        self.teller.and_then(|ordinal| self.node(ordinal)).is_some_and(|node| node.phase != Phase::Serving)
+    }
+
     /// How many pods the StatefulSet makes, as far as they can be brokers.
     pub(crate) fn replicas(&self) -> u32 {
         let replicas = self.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
@@ -184,7 +192,8 @@ pub(crate) async fn read(resource: &MessageQueue, context: &Context) -> Result<O
         observed.backups = backups(resource, context).await;
         let (pods, credentials, connections) = (&observed.pods, &observed.credentials, &context.connections);
         (observed.brokers, observed.strangers) = brokers(pods, credentials, connections).await;
-        (observed.view, observed.view_error) = view(pods, &observed.brokers, credentials, connections).await;
+        (observed.view, observed.teller, observed.view_error) =
+            view(pods, &observed.brokers, credentials, connections).await;
     }
     Ok(observed)
 }

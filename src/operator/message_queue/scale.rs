@@ -67,7 +67,11 @@ pub(crate) enum Step {
 }
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
-    let scale = by_members(cluster, observed);
+    let mut scale = by_members(cluster, observed);
+    // Nothing puts these right later: one that has left is not marked again, and a mark that stays may be a member's.
+    if observed.may_view_be_old() && matches!(scale.step, Step::Unmark(_) | Step::Clear(_) | Step::Renew(_)) {
+        scale.step = Step::Await("volumes wait until a broker that serves says who belongs to the cluster".to_owned());
+    }
     // A spec that is refused may ask for volumes that are too small, or for no pods at all.
     let is_refused = matches!(scale.step, Step::Refused { .. } | Step::TooFull { .. });
     let is_in_the_way = !is_refused && shrink::is_template_refused(cluster, observed, scale.replicas);

@@ -187,7 +187,7 @@ fn volumes_of(cluster: &Cluster, ordinals: &[u32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_admin_api::NodeView;
+    use ferrymq_admin_api::{NodeView, Phase};
     use serde_json::json;
 
     use super::*;
@@ -308,6 +308,24 @@ mod tests {
         let mut done = observed("1Gi", &four);
         (0..4).for_each(|ordinal| claim(&mut done, ordinal, "1Gi", false));
         assert_eq!(decided(&done), (4, Step::Tell { ordinal: 3, draining: true }));
+    }
+
+    #[test]
+    fn a_marked_volume_is_neither_unmarked_nor_deleted_by_the_view_of_a_broker_that_starts() {
+        let with_first = observed("1Gi", &THREE);
+        let without_first = observed("1Gi", &[(1, 9, false), (2, 9, false), (3, 9, false)]);
+        let mut stopped = without_first.clone();
+        stopped.pods.remove(&0);
+        for (mut seen, step) in
+            [(with_first, Step::Unmark(0)), (without_first, Step::Renew(0)), (stopped, Step::Clear(0))]
+        {
+            claim(&mut seen, 0, "2Gi", true);
+            seen.teller = Some(1);
+            assert_eq!(decided(&seen).1, step);
+            let Some(Ok(node)) = seen.brokers.get_mut(&1) else { panic!("broker 1 answers") };
+            node.phase = Phase::Starting;
+            assert!(matches!(decided(&seen).1, Step::Await(_)), "{step:?}");
+        }
     }
 
     #[test]
