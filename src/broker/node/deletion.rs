@@ -215,16 +215,22 @@ impl Inner {
         run == self.run() && self.sessions().contains_key(&session)
     }
 
-    /// Exclusive queues whose owners have left: of this node's own sessions, and of the nodes in `lost`.
+    /// Exclusive queues whose owners have left: of this node's own sessions, and of the nodes in `lost`. Who leads the catalogue
+    /// also takes those of nodes that are none any more: such a node can declare one until it is stopped.
     pub(super) fn left_queues(&self, lost: &BTreeSet<NodeId>) -> Vec<QueuePlace> {
         let own = self.id();
+        let leads = self.catalogue.get().is_some_and(|open| open.group.leadership().borrow().leading);
         let owned = self.catalogue(|catalogue| {
-            let queues = catalogue.exclusive_queues();
-            let owned = queues.filter(|(owner, _)| owner.node == own || lost.contains(&owner.node));
-            owned.filter_map(|(owner, queue)| Some((owner, QueuePlace::find(catalogue, queue)?))).collect::<Vec<_>>()
+            // In the same look as the queues: a node comes in before it declares, so a copy that is behind lacks the queue too.
+            let is_given_up = |owner: Owner| lost.contains(&owner.node) || (leads && is_over(catalogue, owner));
+            let owned = catalogue.exclusive_queues().filter(|(owner, _)| owner.node == own || is_given_up(*owner));
+            owned
+                .filter_map(|(owner, queue)| Some((owner, is_given_up(owner), QueuePlace::find(catalogue, queue)?)))
+                .collect::<Vec<_>>()
         });
-        let has_left = |owner: &Owner| lost.contains(&owner.node) || !self.has_session(owner.run, owner.session);
-        owned.unwrap_or_default().into_iter().filter(|(owner, _)| has_left(owner)).map(|(_, place)| place).collect()
+        let owned = owned.unwrap_or_default().into_iter();
+        let left = owned.filter(|(owner, is_given_up, _)| *is_given_up || !self.has_session(owner.run, owner.session));
+        left.map(|(.., place)| place).collect()
     }
 
     /// Deletes queues whose owners have left, each shard by itself: one without a leader holds up no other. Those that cannot be
@@ -362,6 +368,20 @@ mod tests {
         }
         node.links.close();
         listening.abort();
+    }
+
+    #[tokio::test]
+    async fn the_leader_of_the_catalogue_finds_the_queue_of_a_node_that_is_none_any_more() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        let group = lead_catalogue(&node).await;
+        let queues = [form_with_queue(&node, Some(Owner { node: 1, run: 1, session: 1 }))];
+        assert!(node.left_queues(&BTreeSet::new()).is_empty(), "its node is one of the cluster");
+        // As where it was declared after the removal, which takes along only those that are there by then.
+        group.machine().catalogue.records.nodes.get_mut(&1).unwrap().replaced = true;
+        assert_eq!(node.left_queues(&BTreeSet::new()), queues);
+        group.machine().catalogue.apply(Command::ForgetNode { node: 1 });
+        assert_eq!(node.left_queues(&BTreeSet::new()), queues);
     }
 
     /// A node that has begun to delete a queue of node 2. Nobody leads its shard, so that is tried until patience ends.
