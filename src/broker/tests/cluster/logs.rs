@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::atomic::AtomicBool};
 
-use ferrymq_broker::{Lookup, Network, QueueInTopic, Stream, Topic, TopicLog, without_lookup};
+use ferrymq_broker::{Lookup, Network, Stream, Topic, TopicLog, without_lookup};
 use ferrymq_core::{ConsumerId, ExchangeKind, LogDeclaration, Work};
 #[cfg(feature = "simulation")]
 use ferrymq_replication::{simulation::Process, task::time_of_day};
@@ -264,16 +264,8 @@ async fn a_message_is_in_one_partition_though_a_queue_of_its_topic_goes_meanwhil
     in_time(async {
         let cluster = Cluster::of(1).await;
         let topic = Topic {
-            virtual_host: "/".into(),
-            name: "orders".into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Fanout,
-            mirrors: None,
-            bindings: Vec::new(),
-            queues: vec![QueueInTopic { name: "paid".into(), routing_keys: vec![String::new()] }],
             log: Some(TopicLog { partitions: 3.try_into().unwrap(), retention: LogDeclaration::default() }),
+            ..crate::topics::topic("orders", &["paid"])
         };
         cluster.node(0).declare_topic(topic, None).await.unwrap();
         let (mut client, other) = (cluster.client(0).await, cluster.client(0).await);

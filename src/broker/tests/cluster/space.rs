@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use ferrymq_broker::{Node, QueueInTopic, Settings, Topic, TopicLog};
+use ferrymq_broker::{Node, Settings, Topic, TopicLog};
 use ferrymq_core::{
-    BindingDeclaration, Confirmation, Event, ExchangeKind, ExchangeName, LogDeclaration, Message, QueueName,
-    RoutingKey, Session as _, Tag,
+    BindingDeclaration, Confirmation, Event, ExchangeName, LogDeclaration, Message, QueueName, RoutingKey,
+    Session as _, Tag,
 };
 use ferrymq_testkit::SimulatedDisk;
 use futures::FutureExt as _;
@@ -211,18 +211,9 @@ async fn a_message_that_is_routed_anew_comes_to_more_queues_than_there_is_room_f
 async fn named_partition_goes(queues: &[&str], is_made_again: bool) -> (Confirmation, u64) {
     let disk = SimulatedDisk::new(1);
     let cluster = alone_on(&disk, 4 * MIB).await;
-    let bound = |name: &&str| QueueInTopic { name: (*name).into(), routing_keys: vec![String::new()] };
     let topic = || Topic {
-        virtual_host: "/".into(),
-        name: "orders".into(),
-        owner_name: "o".into(),
-        owner_uid: "o".into(),
-        adopt: true,
-        kind: ExchangeKind::Fanout,
-        mirrors: None,
-        bindings: Vec::new(),
-        queues: queues.iter().map(bound).collect(),
         log: Some(TopicLog { partitions: 2.try_into().unwrap(), retention: LogDeclaration::default() }),
+        ..crate::topics::topic("orders", queues)
     };
     cluster.node(0).declare_topic(topic(), None).await.unwrap();
     let (mut first, mut second) = (cluster.client(0).await, cluster.client(0).await);
