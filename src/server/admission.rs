@@ -95,11 +95,12 @@ impl Admission {
         let Some(lost) = lost else { return served.await };
         tokio::select! {
             biased;
-            () = served => {}
+            // First: a client that sends without pause uses up the task's turn, after which nothing else is seen to be ready.
             _ = lost => self.complaints.tell(
                 "connections that did not log in were closed, as others needed their places; see who opens them, and let a \
                  NetworkPolicy keep strangers out"
             ),
+            () = served => {}
         }
     }
 }
@@ -160,7 +161,25 @@ impl<B: Broker> Broker for Door<B> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::{sync::oneshot, task::coop::consume_budget};
+
     use super::*;
+
+    #[tokio::test]
+    async fn who_sends_without_pause_goes_when_it_loses_its_place() {
+        let (stays, lost) = oneshot::channel();
+        let mut reads = 0;
+        let served = async {
+            drop(stays);
+            while reads < 10_000 {
+                // As a socket does that always has something.
+                consume_budget().await;
+                reads += 1;
+            }
+        };
+        Admission::new(PLACES, Descriptors::raise()).serve(Some(lost), served).await;
+        assert!(reads < 1000, "it was read from {reads} times");
+    }
 
     #[test]
     fn strangers_in_the_middle_of_a_tls_handshake_have_a_small_part_of_the_memory() {
