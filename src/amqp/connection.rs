@@ -12,7 +12,7 @@ use tokio::{
 
 use crate::{
     Settings,
-    codec::{ConnectionClose, ConnectionCloseOk, FrameKind, MINIMUM_FRAME_BYTES, Method},
+    codec::{ConnectionClose, ConnectionCloseOk, FrameKind, MINIMUM_FRAME_BYTES},
     fault::{Exception, Stop},
     handshake, leave,
     link::{Link, Shutdown},
@@ -21,6 +21,9 @@ use crate::{
 
 /// How long a client may take to let go after it was told to.
 const FAREWELL: Duration = Duration::from_secs(5);
+/// What `connection.close` and `connection.close-ok` begin with: their class and their number.
+const CLOSE: [u8; 4] = [0, 10, 0, 50];
+const CLOSE_OK: [u8; 4] = [0, 10, 0, 51];
 
 /// Serves one client until one of the two closes the connection, or `shutdown` becomes true: then the client is told,
 /// and let go. What goes wrong is logged here.
@@ -119,6 +122,7 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
     let close = ConnectionClose { reply_code, reply_text: exception.text().into(), class_id, method_id };
     wire.output.method(0, close);
     wire.flush().await?;
+    let mut is_answered = false;
     loop {
         while left > 0 {
             wire.read().await?;
@@ -128,13 +132,16 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
         }
         match wire.next_frame(frame_max) {
             Ok(Some(frame)) if (frame.kind, frame.channel) == (FrameKind::Method, 0) => {
-                match Method::decode(&frame.payload) {
-                    Ok(Method::ConnectionCloseOk(_)) => break,
-                    // Both closed at a time.
-                    Ok(Method::ConnectionClose(_)) => wire.output.method(0, ConnectionCloseOk {}),
-                    _ => {}
+                // Nothing is decoded, and one close answered: a stranger could have much work done with few bytes.
+                if frame.payload.starts_with(&CLOSE_OK) {
+                    break;
                 }
-                wire.flush().await?;
+                // Both closed at a time.
+                if frame.payload.starts_with(&CLOSE) && !is_answered {
+                    is_answered = true;
+                    wire.output.method(0, ConnectionCloseOk {});
+                    wire.flush().await?;
+                }
             }
             Ok(Some(_)) => {}
             Ok(None) => {

@@ -24,6 +24,8 @@ use crate::{
 /// The least and the most that is made room for before a read.
 const LEAST_READ: usize = 4096;
 const MOST_READ: usize = 256 * 1024;
+/// No more is read of a stranger of which so much has come. A handshake has three frames of 4 KiB at most.
+const STRANGER_BYTES: usize = 64 * 1024;
 /// Who says nothing for so long gives back the memory that it was read with.
 const IDLE: Duration = Duration::from_secs(5);
 /// For so long the output keeps room that it has needed once. A busy connection makes its buffer anew as often.
@@ -51,6 +53,8 @@ pub(crate) struct Wire<T> {
     paid: usize,
     /// That memory, beyond the least; a stranger has none.
     memory: Option<Share>,
+    /// Bytes that may still be read, while the client is a stranger.
+    allowance: Option<usize>,
     /// When it is looked next whether the client is idle, where it has some.
     idle: Option<Pin<Box<Sleep>>>,
     pub(crate) output: Output,
@@ -73,6 +77,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             room: LEAST_READ,
             paid: LEAST_READ,
             memory: None,
+            allowance: Some(STRANGER_BYTES),
             idle: None,
             output: Output::default(),
             spare_until: None,
@@ -86,6 +91,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     /// The client is a stranger no more: as much is read of it at a time as it sends, where there is memory.
     pub(crate) fn welcome(&mut self, memory: Share) {
         self.memory = Some(memory);
+        self.allowance = None;
     }
 
     /// Takes memory for so much room, where it has less; gives whether it has enough.
@@ -152,8 +158,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         (self.has_gone)(&self.socket)
     }
 
-    /// Reads once. Nothing read is [`Stop::Gone`].
+    /// Reads once. Nothing read is [`Stop::Gone`]. Never ready for a stranger that has sent all that it may.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stop>> {
+        // It goes when its time is up, like a silent one. Not at once: a socket that is closed while the client still sends
+        // would take with it why that was refused.
+        if self.allowance == Some(0) {
+            return Poll::Pending;
+        }
         // Much came once, and little by now: most connections are idle most of the time.
         if self.paid > self.room * 4 && self.input.is_empty() {
             self.shrink();
@@ -181,6 +192,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         if count == 0 {
             return Poll::Ready(Err(Stop::Gone));
         }
+        self.allowance = self.allowance.map(|bytes| bytes.saturating_sub(count));
         if count == spare {
             let room = (self.room * 2).min(MOST_READ);
             if self.pay(room) {
@@ -301,7 +313,7 @@ mod tests {
     async fn a_buffer_is_as_large_as_what_comes_by_now_and_small_for_a_stranger() {
         let (mut client, server) = duplex(1 << 20);
         let mut wire = Wire::new(server, |_| false);
-        pass(&mut client, &mut wire, 1 << 20).await;
+        pass(&mut client, &mut wire, STRANGER_BYTES).await;
         assert!(wire.input().capacity() <= 2 * LEAST_READ);
         wire.welcome(Memory::default().share(Work::Reading));
         pass(&mut client, &mut wire, 1 << 20).await;

@@ -6,7 +6,8 @@ use bytes::{BufMut, BytesMut};
 use ferrymq_amqp::{
     Settings,
     codec::{
-        self, ChannelOpen, ConnectionCloseOk, ConnectionStartOk, Method, PROTOCOL_HEADER, QueueDeclare, Table, Value,
+        self, ChannelOpen, ConnectionClose, ConnectionCloseOk, ConnectionStartOk, Method, PROTOCOL_HEADER,
+        QueueDeclare, Table, Value,
     },
 };
 use ferrymq_testkit::FakeBroker;
@@ -116,6 +117,71 @@ async fn frames_of_who_was_not_let_in_are_small_until_it_is_gone() {
     client.send(0, ConnectionCloseOk {}).await;
     client.socket_closed().await;
     assert!(begun.elapsed() < Duration::from_secs(1));
+}
+
+/// Sends a method over and over, until that is a MiB or the socket is closed. Gives how many bytes were taken.
+async fn flood(client: &mut Client, method: Method) -> usize {
+    let mut out = BytesMut::new();
+    codec::put_method(&mut out, 0, &method);
+    let mut sent = 0;
+    while sent < 1 << 20 && client.socket.write_all(&out).await.is_ok() {
+        sent += out.len();
+    }
+    sent
+}
+
+/// A login whose frame is nearly as large as it may be.
+fn large_login(password: &str) -> ConnectionStartOk {
+    let login = start_ok("guest", password);
+    let client_properties = login.client_properties.with("about", Value::ByteArray(vec![b'x'; 3900].into()));
+    ConnectionStartOk { client_properties, ..login }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_refused_and_goes_on_sending_is_not_read_for_long_and_has_time_to_see_why() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.log_in("guest", "wrong").await;
+    let begun = Instant::now();
+    let sent = flood(&mut client, large_login("wrong").into()).await;
+    assert!(sent <= 80 << 10, "{sent} bytes were taken");
+    assert!(begun.elapsed() >= Duration::from_secs(5));
+    assert!(matches!(client.method(0).await, Method::ConnectionClose(ConnectionClose { reply_code: 403, .. })));
+    client.socket_closed().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn heartbeats_before_the_login_are_not_read_without_end() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.bytes(&PROTOCOL_HEADER).await;
+    client.method(0).await;
+    let mut heartbeat = BytesMut::new();
+    codec::put_heartbeat(&mut heartbeat);
+    assert!(client.socket.write_all(&heartbeat.repeat(10 << 10)).await.is_err());
+    client.socket_closed().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_login_is_let_in_and_may_send_much_then() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.bytes(&PROTOCOL_HEADER).await;
+    client.method(0).await;
+    client.send(0, large_login("guest")).await;
+    client.tune(0, 0, 0).await;
+    assert!(matches!(client.method(0).await, Method::ConnectionOpenOk(_)));
+    // Also after it has done wrong: a second login.
+    assert!(flood(&mut client, large_login("guest").into()).await >= 1 << 20);
+    client.connection_closed().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_is_refused_has_one_close_answered() {
+    let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
+    client.log_in("guest", "wrong").await;
+    assert!(matches!(client.method(0).await, Method::ConnectionClose(_)));
+    assert!(matches!(client.ask(0, ConnectionClose::default()).await, Method::ConnectionCloseOk(_)));
+    client.send(0, ConnectionClose::default()).await;
+    client.send(0, ConnectionCloseOk {}).await;
+    client.socket_closed().await;
 }
 
 #[tokio::test]
