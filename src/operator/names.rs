@@ -41,6 +41,10 @@ pub(crate) const VERIFY_CONTAINER: &str = "verify";
 /// On a claim: the uid of the `MessageQueue` that it goes with, if that says `Delete` when it is deleted.
 pub(crate) const GOES_WITH_ANNOTATION: &str = "ferrymq.io/goes-with";
 
+/// On a claim whose volume was given, and goes with its `MessageQueue`: its own uid, once its broker has answered. A copy of the
+/// claim has another one.
+pub(crate) const HEARD_ANNOTATION: &str = "ferrymq.io/heard-on";
+
 /// On a claim whose volume may be of another cluster: neither it nor another one goes with its `MessageQueue`.
 pub(crate) const FOREIGN_ANNOTATION: &str = "ferrymq.io/may-be-foreign";
 

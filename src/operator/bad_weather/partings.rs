@@ -436,12 +436,13 @@ async fn a_volume_stays_that_its_cluster_never_took_for_its_own() {
 async fn no_volume_goes_while_the_broker_on_one_that_was_given_has_not_answered() {
     let (before, after) = ("2026-11-22T11:00:00Z", "2026-11-22T12:00:01Z");
     let chosen = json!({"pv.kubernetes.io/bound-by-controller": "yes"});
-    let named = json!({"volumeName": "v"});
-    let cloned = json!({"volumeName": "v", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
+    let (own, named) = (json!({"volumeName": "pvc-d"}), json!({"volumeName": "v"}));
+    let cloned = json!({"volumeName": "pvc-d", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
     for (made, annotations, spec, stay) in [
-        (after, chosen.clone(), named.clone(), false),
+        (after, chosen.clone(), own.clone(), false),
         (before, json!({}), json!({}), false),
-        (before, chosen.clone(), named.clone(), true),
+        (before, chosen.clone(), own, true),
+        (after, chosen.clone(), named.clone(), true),
         (after, json!({}), named, true),
         (after, json!({}), json!({"selector": {"matchLabels": {"restored": "1"}}}), true),
         (after, chosen, cloned, true),
@@ -460,6 +461,19 @@ async fn no_volume_goes_while_the_broker_on_one_that_was_given_has_not_answered(
         assert_eq!(held_after(&server, is_deleted_with("Delete")).await.0, 0);
         assert_eq!((server.has(CLAIM), server.has(path)), (stay, stay), "{claim}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_volume_goes_where_one_that_was_given_has_a_mark_that_may_be_a_copy() {
+    let server = with_claim_that_goes().await;
+    let path = "/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-1";
+    let mut copy = server.object(CLAIM).unwrap();
+    copy["metadata"]["name"] = json!("data-orders-1");
+    copy["metadata"]["uid"] = json!("d");
+    copy["spec"] = json!({"volumeName": "pvc-c"});
+    server.keep(path, copy);
+    assert_eq!(held_after(&server, is_deleted_with("Delete")).await, (0, Some(0)));
+    assert!(server.has(path));
 }
 
 #[tokio::test(start_paused = true)]

@@ -22,16 +22,13 @@ use crate::{
         dereference::{self, Observed},
         trouble::Trouble,
     },
-    names::{self, FOREIGN_ANNOTATION, GOES_WITH_ANNOTATION, VOLUMES_FINALIZER},
+    names::{self, FOREIGN_ANNOTATION, GOES_WITH_ANNOTATION, HEARD_ANNOTATION, VOLUMES_FINALIZER},
     objects::{Kind, controller},
     watched::Watched,
 };
 
 /// What Kubernetes puts on a resource that is deleted without what it owns, until it has made that nobody's.
 const ORPHAN_FINALIZER: &str = "orphan";
-
-/// What Kubernetes puts on a claim whose volume it has chosen or had made, and not on one that named its volume.
-const CHOSEN_ANNOTATION: &str = "pv.kubernetes.io/bound-by-controller";
 
 /// Takes the mark off claims that stay, and from all the owner that an earlier version gave them. This comes before all else, and
 /// also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not depend on
@@ -67,7 +64,7 @@ pub(crate) async fn hold(observed: &mut Observed, context: &Context) -> Option<T
     let resource = observed.resource.as_mut().filter(|resource| resource.metadata.deletion_timestamp.is_none())?;
     let is_held = finalizers::has(&*resource, VOLUMES_FINALIZER);
     let uid = resource.uid().unwrap_or_default();
-    let some_go = observed.claims.values().any(|claim| goes_with(claim, &uid));
+    let some_go = observed.claims.values().any(|claim| goes_with(&*resource, claim));
     let is_to_be_held = match policy(resource) {
         ReclaimPolicy::Delete => is_held || some_go || !(resource.spec.paused || observed.claims.is_empty()),
         ReclaimPolicy::Retain => is_held && observed.claims.values().any(is_owned),
@@ -107,17 +104,20 @@ pub(crate) async fn let_go(
         let they_go = asks_for_deletion(&resource) && stop_brokers(&namespace, &name, &uid, &context).await?;
         let api = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &namespace);
         let claims = dereference::claims(&context, &namespace, &name).await?;
-        // One in doubt may be of this cluster after all, and is worth little without the others.
-        let they_go =
-            they_go && !claims.values().any(|claim| is_in_doubt(claim) && claim.metadata.deletion_timestamp.is_none());
-        let (marked, mut others): (Vec<_>, Vec<_>) = claims.values().partition(|claim| goes_with(claim, &uid));
+        // One in doubt may be of this cluster after all, as may one whose mark does not count, and is worth little without the others.
+        let is_unsure = |claim: &PersistentVolumeClaim| {
+            claim.metadata.deletion_timestamp.is_none()
+                && (is_in_doubt(claim) || (is_marked(&resource, claim) && !goes_with(&resource, claim)))
+        };
+        let they_go = they_go && !claims.values().any(is_unsure);
+        let (marked, mut others): (Vec<_>, Vec<_>) = claims.values().partition(|claim| goes_with(&resource, claim));
         let some_go = !marked.is_empty();
         // The marked ones last: where this breaks off, they tell of the others.
         others.extend(marked);
         for claim in others {
             // One that was made too late to be marked is of no use without those that are, and the next cluster of that name
             // would take it for all that is left of one.
-            if they_go && (goes_with(claim, &uid) || (some_go && was_made_for(&resource, claim))) {
+            if they_go && (goes_with(&resource, claim) || (some_go && was_made_for(&resource, claim))) {
                 let state = Preconditions { uid: claim.uid(), resource_version: claim.resource_version() };
                 delete(&api, "PersistentVolumeClaim", &claim.name_any(), state).await?;
             } else if is_owned(claim) {
@@ -181,20 +181,29 @@ where
     }
 }
 
-/// Whether a claim was found to go with the resource of this uid, and does not go anyway.
-fn goes_with(claim: &PersistentVolumeClaim, uid: &str) -> bool {
+/// Whether a claim was found to go with this resource, and does not go anyway. Where its volume was given, a broker must have been
+/// heard on this very claim: the mark may be a copy, or of the time before it had that volume.
+fn goes_with(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
+    let was_heard = claim.uid().is_some_and(|uid| claim.annotations().get(HEARD_ANNOTATION) == Some(&uid));
     claim.metadata.deletion_timestamp.is_none()
-        && (claim.annotations().get(GOES_WITH_ANNOTATION).is_some_and(|marked| marked == uid)
-            || claim.owner_references().iter().any(|owner| owner.uid == uid))
+        && is_marked(resource, claim)
+        && (was_heard || !was_given(resource, claim))
+}
+
+/// Whether a claim says that it goes with this resource.
+fn is_marked(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
+    resource.uid().is_some_and(|uid| {
+        claim.annotations().get(GOES_WITH_ANNOTATION) == Some(&uid)
+            || claim.owner_references().iter().any(|owner| owner.uid == uid)
+    })
 }
 
 /// Whether a claim was made empty for this resource, and does not go anyway. One that is older is of an earlier cluster, and was
 /// kept; one that was given, or is in doubt, may hold another cluster. Times are in whole seconds, and the first claims are often
-/// of the same one as the resource: which came first is not known then, so it must have no volume, or one that was made for it.
+/// of the same one as the resource.
 pub(super) fn was_made_for(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
-    let began_empty = !has_volume(claim) || was_made_empty(resource, claim);
     let times = claim.creation_timestamp().zip(resource.creation_timestamp());
-    let is_new = times.is_some_and(|(made, since)| made > since || (made == since && began_empty));
+    let is_new = times.is_some_and(|(made, since)| made >= since);
     is_new && claim.metadata.deletion_timestamp.is_none() && !was_given(resource, claim) && !is_in_doubt(claim)
 }
 
@@ -203,13 +212,9 @@ pub(super) fn has_volume(claim: &PersistentVolumeClaim) -> bool {
     claim.spec.as_ref().is_some_and(|spec| spec.volume_name.is_some())
 }
 
-/// Whether a volume was made for this very claim, and that for this resource. A provisioner names what it makes after the uid of
-/// the claim; a volume that was there before, free or reserved, has another name, and may hold anything.
+/// Whether a volume was made for this very claim, and that for this resource.
 pub(super) fn was_made_empty(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
-    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
-    volume.zip(claim.metadata.uid.as_deref()).is_some_and(|(volume, uid)| volume.ends_with(uid))
-        && !was_given(resource, claim)
-        && !is_in_doubt(claim)
+    has_volume(claim) && !was_given(resource, claim) && !is_in_doubt(claim)
 }
 
 /// Whether a claim was found to have a volume that may be of another cluster.
@@ -280,17 +285,23 @@ async fn mark(
     context: &Context,
 ) -> Option<Trouble> {
     let (was_doubted, deletes) = (is_in_doubt(claim), policy(resource) == ReclaimPolicy::Delete);
-    let is_unknown = deletes && was_given(resource, claim) && !goes_with(claim, &resource.uid().unwrap_or_default());
+    let is_given = was_given(resource, claim);
+    let is_unknown = deletes && is_given && !goes_with(resource, claim);
     // A broker that is silent has not said that its volume is of this cluster.
     let is_doubted = (deletes && some_are_foreign(resource, observed))
         || ((was_doubted || is_unknown) && observed.node(ordinal).is_none());
     let uid = resource.uid().filter(|_| !is_doubted && is_to_go(resource, claim));
-    let is_so = is_doubted == was_doubted && claim.annotations().get(GOES_WITH_ANNOTATION) == uid.as_ref();
+    let heard_on = claim.uid().filter(|_| is_given && uid.is_some());
+    let is_so = is_doubted == was_doubted
+        && claim.annotations().get(GOES_WITH_ANNOTATION) == uid.as_ref()
+        && claim.annotations().get(HEARD_ANNOTATION) == heard_on.as_ref();
     if claim.metadata.deletion_timestamp.is_some() || (is_so && !is_owned(claim)) {
         return None;
     }
     let (name, namespace) = (claim.name_any(), resource.namespace().unwrap_or_default());
-    let annotations = json!({GOES_WITH_ANNOTATION: uid, FOREIGN_ANNOTATION: is_doubted.then_some("true")});
+    let annotations = json!({
+        GOES_WITH_ANNOTATION: uid, HEARD_ANNOTATION: heard_on, FOREIGN_ANNOTATION: is_doubted.then_some("true"),
+    });
     let written = async {
         match write(claim, &annotations, &namespace, context).await {
             // Its watch tells of that, and it is looked at again.
@@ -316,12 +327,14 @@ fn may_be_foreign(resource: &MessageQueue, claim: &PersistentVolumeClaim) -> boo
 }
 
 /// Whether the volume of a claim was not made empty for this resource: it is filled from another one, was there before, or was
-/// named or selected by somebody.
+/// selected by somebody. A provisioner names what it makes after the uid of the claim; a volume that was there before, free,
+/// reserved or named, has another name, and may hold anything. Annotations tell nothing of that: they are copied with a claim.
 pub(super) fn was_given(resource: &impl Resource, claim: &PersistentVolumeClaim) -> bool {
     let Some(spec) = &claim.spec else { return false };
-    let was_there = is_older(claim, resource) || !claim.annotations().contains_key(CHOSEN_ANNOTATION);
+    let is_its_own = |volume: &str| claim.metadata.uid.as_deref().is_some_and(|uid| volume.ends_with(uid));
+    let was_there = spec.volume_name.as_deref().is_some_and(|volume| is_older(claim, resource) || !is_its_own(volume));
     let asks_for_one = spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
-    asks_for_one || (spec.volume_name.is_some() && was_there)
+    asks_for_one || was_there
 }
 
 fn is_older(claim: &PersistentVolumeClaim, resource: &impl Resource) -> bool {
@@ -355,11 +368,13 @@ mod tests {
     async fn a_claim_is_marked_by_who_says_that_it_goes_with_it_and_gets_no_owner() {
         let (kept, going) =
             (resource("{storage: {size: 1Gi}}"), resource("{storage: {size: 1Gi, reclaimPolicy: Delete}}"));
+        let mut next = going.clone();
+        next.metadata.uid = Some("uid-of-the-next-one".to_owned());
         let mut claims = claims_with(&json!({}));
         for (resource, goes) in [(&kept, false), (&going, true), (&going, true), (&kept, false)] {
             look(resource, &mut claims, &[]).await;
-            assert_eq!(goes_with(&claims[&0], &resource.uid().unwrap()), goes);
-            assert!(!goes_with(&claims[&0], "uid-of-the-next-one"));
+            assert_eq!(goes_with(resource, &claims[&0]), goes);
+            assert!(!goes_with(&next, &claims[&0]));
             assert!(claims[&0].owner_references().is_empty());
         }
     }
@@ -373,7 +388,7 @@ mod tests {
         let mut claims = claims_with(&json!({"ownerReferences": owners}));
         look(&going, &mut claims, &[]).await;
         assert_eq!(claims[&0].owner_references(), [backup]);
-        assert!(goes_with(&claims[&0], &going.uid().unwrap()));
+        assert!(goes_with(&going, &claims[&0]));
         let before = claims_with(&json!({"ownerReferences": owners, "deletionTimestamp": "2026-01-01T00:00:00Z"}));
         let mut claims = before.clone();
         look(&going, &mut claims, &[]).await;
@@ -432,12 +447,21 @@ mod tests {
     #[tokio::test]
     async fn a_volume_that_was_given_goes_with_the_cluster_once_its_broker_has_answered() {
         let going = resource("{storage: {size: 1Gi, reclaimPolicy: Delete}}");
-        let given = json!({"metadata": {"name": "data-orders-0"}, "spec": {"volumeName": "v"}});
-        let mut claims: BTreeMap<u32, PersistentVolumeClaim> =
-            BTreeMap::from([(0, serde_json::from_value(given).unwrap())]);
-        for (said, goes) in [(None, false), (Some((0, "c")), true), (None, true)] {
-            look(&going, &mut claims, said.as_slice()).await;
-            assert_eq!(goes_with(&claims[&0], &going.uid().unwrap()), goes, "{said:?}");
+        let uid = going.uid().unwrap();
+        for annotations in [
+            json!({}),
+            // Of an earlier version, or of the time before it was bound.
+            json!({GOES_WITH_ANNOTATION: uid}),
+            // Made from an export.
+            json!({GOES_WITH_ANNOTATION: uid, HEARD_ANNOTATION: "old", "pv.kubernetes.io/bound-by-controller": "yes"}),
+        ] {
+            let mut claims = claims_with(&json!({"uid": "new", "annotations": annotations}));
+            claims.get_mut(&0).unwrap().spec = serde_json::from_value(json!({"volumeName": "pvc-old"})).unwrap();
+            for (said, goes) in [(None, false), (Some((0, "c")), true), (None, true)] {
+                look(&going, &mut claims, said.as_slice()).await;
+                let claim = &claims[&0];
+                assert_eq!((goes_with(&going, claim), is_in_doubt(claim)), (goes, !goes), "{annotations}, {said:?}");
+            }
         }
     }
 
@@ -450,9 +474,8 @@ mod tests {
             (ordinal, serde_json::from_value(json!({"metadata": {"name": format!("data-orders-{ordinal}")}})).unwrap())
         };
         let mut claims = BTreeMap::from([claim(0), claim(1)]);
-        let uid = going.uid().unwrap();
         let marked = |claims: &BTreeMap<u32, PersistentVolumeClaim>| -> Vec<usize> {
-            claims.values().map(|claim| usize::from(goes_with(claim, &uid))).collect()
+            claims.values().map(|claim| usize::from(goes_with(&going, claim))).collect()
         };
         look(&going, &mut claims, &[]).await;
         assert_eq!(marked(&claims), [1, 1]);

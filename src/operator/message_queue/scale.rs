@@ -399,15 +399,15 @@ mod tests {
         resource.metadata.creation_timestamp = serde_json::from_value(json!("2026-11-22T12:00:00Z")).unwrap();
         let mut observed = Observed { resource: Some(resource), ..rolling(["new", "new", "new"]) };
         let chosen = "pv.kubernetes.io/bound-by-controller";
-        let bound = json!({"volumeName": "v"});
-        let cloned = json!({"volumeName": "v", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
+        let (bound, exported) = (json!({"volumeName": "pvc-u"}), json!({"volumeName": "pvc-of-another"}));
+        let cloned = json!({"volumeName": "pvc-u", "dataSource": {"kind": "PersistentVolumeClaim", "name": "other"}});
         for (annotations, spec, step) in [
             (json!({chosen: "yes"}), &bound, Step::Clear(3)),
-            (json!({}), &bound, Step::None),
+            (json!({chosen: "yes"}), &exported, Step::None),
             (json!({chosen: "yes"}), &cloned, Step::None),
             (json!({chosen: "yes", "ferrymq.io/may-be-foreign": "true"}), &bound, Step::None),
         ] {
-            let metadata = json!({"creationTimestamp": "2026-11-22T12:05:00Z", "annotations": annotations});
+            let metadata = json!({"uid": "u", "creationTimestamp": "2026-11-22T12:05:00Z", "annotations": annotations});
             let claim = json!({"metadata": metadata, "spec": spec});
             observed.claims.insert(3, serde_json::from_value(claim.clone()).unwrap());
             assert_eq!(decide(&wanted(3), &observed).step, step, "{claim}");
