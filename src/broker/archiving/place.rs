@@ -120,7 +120,9 @@ impl Place {
         match compared {
             // What tells the two apart may be let go of before the next leader looks.
             Err(ArchivingError::Astray(astray)) => {
-                if let Err(error) = archive.note_astray(id, place.next).await {
+                // Where the archive has only a base, a leader that has let go of its log looks for the note behind that.
+                let next = last_base.filter(|_| place.next == 0).map_or(place.next, |base| base.index + 1);
+                if let Err(error) = archive.note_astray(id, next).await {
                     tracing::warn!(shard = id, %error, "the next leader is not told that the archive has another history");
                 }
                 Err(astray.into())
@@ -148,6 +150,9 @@ impl Place {
             if ends_with_base && group.held_from() < self.next {
                 // This replica never heard that it is archived so far.
                 follows_base(archive, group, self.next - 1, self.term_before, base.last_command).await?;
+            } else if self.next <= base.index && group.held_from() <= base.index {
+                // The log up to it is not archived, and that of another history would count as its own.
+                follows_state(group, base.index, base.term, base.last_command).await?;
             } else if part.is_some() {
                 // The log behind it may have no command.
                 follows_command(group, self.next.saturating_sub(1), base.last_command).await?;
@@ -296,6 +301,20 @@ async fn follows_command<M: Machine>(
     Ok(())
 }
 
+/// That this group has no other entries where a base has its last one, of this term, and its last command.
+async fn follows_state<M: Machine>(
+    group: &Group<M>,
+    last: u64,
+    term: u64,
+    last_command: Option<(u64, u64)>,
+) -> Result<(), ArchivingError> {
+    let here = group.committed(last, 1).await?;
+    if here.first == last && here.entries.first().is_some_and(|here| here.term != term) {
+        return Err(Astray { shard: group.id(), last }.into());
+    }
+    follows_command(group, last, last_command).await
+}
+
 /// That this group goes on behind a base that ends the archive, with this entry of this term.
 async fn follows_base<M: Machine>(
     archive: &Archive,
@@ -305,11 +324,7 @@ async fn follows_base<M: Machine>(
     last_command: Option<(u64, u64)>,
 ) -> Result<(), ArchivingError> {
     let shard = group.id();
-    let here = group.committed(last, 1).await?;
-    if here.first == last && here.entries.first().is_some_and(|here| here.term != term) {
-        return Err(Astray { shard, last }.into());
-    }
-    follows_command(group, last, last_command).await?;
+    follows_state(group, last, term, last_command).await?;
     // Not every base says one: the log before it tells as well, unless it was removed.
     let firsts = archive.log_from(shard, 0).await?;
     let Some(first) = firsts.last().copied() else { return Ok(()) };

@@ -60,6 +60,45 @@ async fn another_history_is_known_to_a_leader_that_has_nothing_left_to_tell_it_b
     }
 }
 
+/// The cluster was lost in the second between a base and the log up to it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_base_without_the_log_up_to_it_tells_another_history() {
+    for (other_term, other_time) in [(false, false), (true, false), (false, true)] {
+        let directory = TempDir::new().unwrap();
+        let group = group_from_50(&directory).await;
+        let (archive, archiver) = archive_in(&directory);
+        let index = have_applied(&group, Bytes::from_static(b"word")).await;
+        let here = group.committed(index, 1).await.unwrap().entries.remove(0);
+        let (term, time) = (here.term + u64::from(other_term), here.time + u64::from(other_time));
+        let base = Base { term, last_command: Some((index, time)), log_from: index, ..base_at(index) };
+        archive.put_base(&base).await.unwrap();
+        archiver.step(&group).await;
+        let is_astray = other_term || other_time;
+        assert_eq!(archiver.astray.of(7, led(&group).1).is_some(), is_astray, "{base:?}");
+        assert_eq!(archiver.places().contains_key(&7), !is_astray, "{base:?}");
+        group.stop().await;
+    }
+}
+
+/// The base of a backup that began before anything was archived.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_history_than_that_of_a_first_base_is_known_to_a_leader_that_has_let_go_of_its_log() {
+    let directories = [(); 2].map(|()| TempDir::new().unwrap());
+    let (archive, archiver) = archive_in(&directories[0]);
+    let whole = empty_group(&directories[0]).await;
+    whole.initialize(BTreeSet::from([1])).await.unwrap();
+    whole.leadership().wait_for(|now| now.leading).await.unwrap();
+    let index = have_applied(&whole, Bytes::from_static(b"word")).await;
+    let base = Base { term: led(&whole).1, last_command: Some((index, 1)), log_from: 0, ..base_at(index) };
+    archive.put_base(&base).await.unwrap();
+    for (group, log) in [(whole, "all of it"), (group_from_50(&directories[1]).await, "none up to the base")] {
+        archiver.keep_only(&[]);
+        archiver.step(&group).await;
+        assert!(archiver.astray.of(7, led(&group).1).is_some(), "of the log it has {log}");
+        group.stop().await;
+    }
+}
+
 /// As the entry of an election: it has no time, and terms come again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_history_is_told_behind_a_last_entry_that_is_no_command() {
