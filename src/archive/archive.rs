@@ -176,6 +176,16 @@ impl Archive {
         self.has(&self.name_of_astray(group, next)).await
     }
 
+    /// The highest index of those before which somebody has said that the archive of a shard ends, and has another history.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn last_astray(&self, group: u32) -> Result<Option<u64>, ArchiveError> {
+        let names = self.names_in(&format!("{}/astray", self.folder_of(group))).await?;
+        Ok(names.iter().filter_map(|name| name.parse::<u64>().ok()).max())
+    }
+
     /// The shards of which there is something, in order; the catalogue is 0.
     ///
     /// # Errors

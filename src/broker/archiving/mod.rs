@@ -26,6 +26,7 @@
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
 //! | `source/absent.rs` | the shards that a restore needs, and of which an archive has nothing |
+//! | `source/brought_back.rs` | whether the shards of an archive may be of two histories |
 //! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
