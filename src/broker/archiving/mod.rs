@@ -28,6 +28,7 @@
 //! | `source/absent.rs` | the shards that a restore needs, and of which an archive has nothing |
 //! | `source/brought_back.rs` | whether the shards of an archive may be of two histories |
 //! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
+//! | `source/gone.rs` | shards that went after the time that is restored to, and whose archives may end before it |
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
 //!
