@@ -32,7 +32,7 @@ use crate::{
         machine_reads::{addresses, machines, zones},
         machines::{Machine, OnLostMachine},
         recipe::{Recipe, can_be_recorded},
-        scale::led_to_while_stopped,
+        scale::{led_to_while_stopped, pods_for},
         surplus::{self, Surplus},
         volumes::is_bound,
         writers::{without_idle_fields, without_writers},
@@ -156,6 +156,15 @@ impl Observed {
     pub(crate) fn replicas(&self) -> u32 {
         let replicas = self.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);
         replicas.and_then(|replicas| u32::try_from(replicas).ok()).unwrap_or_default().min(names::MOST_BROKERS)
+    }
+
+    /// How many pods it takes for none to be stopped. Between two StatefulSets pods run on, and the next one stops those that it
+    /// does not count.
+    pub(crate) fn pods_to_keep(&self) -> u32 {
+        match self.stateful_set {
+            Some(_) => self.replicas(),
+            None => pods_for(&self.pods.keys().copied().collect()),
+        }
     }
 
     /// A broker's address, where it has one.

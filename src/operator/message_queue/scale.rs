@@ -72,6 +72,11 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     if observed.may_view_be_old() && matches!(scale.step, Step::Unmark(_) | Step::Clear(_) | Step::Renew(_)) {
         scale.step = Step::Await("volumes wait until a broker that serves says who belongs to the cluster".to_owned());
     }
+    // Who came in since is missing from it. One that names no leader is not gone by anyway.
+    let names_leader = observed.view.as_ref().is_some_and(|view| view.catalogue_leader.is_some());
+    if observed.may_view_be_old() && names_leader && cluster.replicas > 0 {
+        scale.replicas = scale.replicas.max(observed.pods_to_keep());
+    }
     // A spec that is refused may ask for volumes that are too small, or for no pods at all.
     let is_refused = matches!(scale.step, Step::Refused { .. } | Step::TooFull { .. });
     let is_in_the_way = !is_refused && shrink::is_template_refused(cluster, observed, scale.replicas);
@@ -85,11 +90,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
 fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
     if wanted == 0 {
-        // Between two StatefulSets pods run on, and the next one stops those that it does not count.
-        let there = match observed.stateful_set {
-            Some(_) => there,
-            None => pods_for(&observed.pods.keys().copied().collect()),
-        };
+        let there = observed.pods_to_keep();
         if let Some(why) = lost_by_stopping(cluster, observed, there) {
             return Scale { replicas: there, step: Step::Refused { why, undo: None } };
         }
@@ -151,7 +152,8 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
     let away: Vec<u32> = (0..there).filter(goes).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
-    if going.is_empty() || observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
+    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
         return None;
     }
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
@@ -483,6 +485,10 @@ mod tests {
         observed.pods.remove(&2);
         observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
         assert_eq!(decide(&wanted(1), &observed).replicas, 1);
+        observed.brokers.insert(1, Ok(node(1, Phase::Stopping, Some("c"))));
+        observed.view = Some(ClusterStatus { catalogue_leader: None, ..view(Vec::new()) });
+        observed.teller = Some(1);
+        assert_eq!(decide(&wanted(1), &observed).replicas, 1, "also where the one that stops still answers");
     }
 
     #[test]

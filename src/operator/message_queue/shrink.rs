@@ -329,6 +329,29 @@ mod tests {
     }
 
     #[test]
+    fn no_pod_is_taken_away_by_the_view_of_a_broker_that_starts() {
+        // The fourth came in to help out, which the catalogue of the one that tells does not have yet.
+        let mut seen = Observed { teller: Some(1), ..observed("1Gi", &[THREE.as_slice(), &[(3, 9, false)]].concat()) };
+        seen.view.as_mut().unwrap().nodes.truncate(3);
+        seen.pods.insert(3, serde_json::from_value(json!({"metadata": {"name": "orders-3"}})).unwrap());
+        let pods = |replicas: u32, seen: &Observed| {
+            decide(&cluster(&format!("{{replicas: {replicas}, storage: {{size: 2Gi}}}}")), seen).replicas
+        };
+        let mut deleted = seen.clone();
+        deleted.claims.get_mut(&0).unwrap().metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        assert_eq!((pods(3, &seen), pods(0, &deleted)), (3, 0), "one that serves is believed");
+        for seen in [&mut seen, &mut deleted] {
+            let Some(Ok(node)) = seen.brokers.get_mut(&1) else { panic!("broker 1 answers") };
+            node.phase = Phase::Starting;
+        }
+        assert_eq!(pods(3, &seen), 4);
+        assert_eq!(pods(3, &Observed { stateful_set: None, ..seen.clone() }), 4, "between two StatefulSets");
+        assert_eq!(pods(0, &seen), 0, "to stop all takes nobody's word");
+        assert_eq!(pods(0, &deleted), 4, "unless a volume would go");
+    }
+
+    #[test]
     fn who_has_left_gets_another_volume_where_it_is_to_help_out_by_now() {
         // Of five brokers the fourth had just left for a smaller volume when three were asked for. The fifth keeps its pod running.
         let mut left = observed("1Gi", &[THREE.as_slice(), &[(4, 9, false)]].concat());
