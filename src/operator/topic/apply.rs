@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ferrymq_admin_api::{CallError, Reason as Refusal, TopicRemoval};
-use ferrymq_api::{CheckedTopic, DeletionPolicy, Topic};
+use ferrymq_admin_api::{AdminError, CallError, Reason as Refusal, TopicRemoval, TopicView};
+use ferrymq_api::{AdoptionPolicy, CheckedTopic, DeletionPolicy, Topic};
 use kube::runtime::events::EventType;
 
 use crate::{
@@ -51,19 +51,26 @@ pub(crate) async fn carry_out(
 }
 
 /// Declares a topic. Where its queues are those of one whose resource is no more, that is given up as its going would have done:
-/// all of it stays, and is nobody's.
+/// all of it stays, and is nobody's. Not for one that would refuse them then.
 async fn declare_over_left_behind(
     topic: &CheckedTopic,
     link: &Link,
     declare: &Declare,
     context: &Context,
-) -> Result<ferrymq_admin_api::TopicView, CallError> {
+) -> Result<TopicView, CallError> {
     let outcome = declare_topic(topic, link, declare).await;
     let refusal = outcome.as_ref().err().and_then(CallError::refusal);
     let is_owned = refusal.is_some_and(|refusal| refusal.reason == Refusal::Owned);
     let others = if is_owned { left_behind(topic, context) } else { Vec::new() };
     if others.is_empty() {
         return outcome;
+    }
+    if let Some(queue) = not_adopted(topic, link, &others) {
+        let why = format!(
+            "'{queue}' is there already, from a Topic that is no more, and the topic's adoption is Refuse; remove it, or let the \
+             topic adopt it"
+        );
+        return Err(CallError::Refused(AdminError::new(Refusal::Incompatible, why)));
     }
     for other in others {
         let told = &other.declaration;
@@ -74,11 +81,17 @@ async fn declare_over_left_behind(
     declare_topic(topic, link, declare).await
 }
 
-async fn declare_topic(
-    topic: &CheckedTopic,
-    link: &Link,
-    declare: &Declare,
-) -> Result<ferrymq_admin_api::TopicView, CallError> {
+/// A queue of these others that is there, and that a topic asks for, does not have so far, and does not adopt.
+fn not_adopted<'a>(topic: &'a CheckedTopic, link: &Link, others: &[Arc<TopicView>]) -> Option<&'a str> {
+    if topic.adoption != AdoptionPolicy::Refuse {
+        return None;
+    }
+    let has = |name: &str| link.view.iter().flat_map(|view| &view.declaration.queues).any(|had| had.name == name);
+    let is_there = |name: &str| others.iter().flat_map(|other| &other.queues).any(|queue| queue.name == name);
+    topic.queues.iter().map(|queue| queue.name.as_str()).find(|name| is_there(name) && !has(name))
+}
+
+async fn declare_topic(topic: &CheckedTopic, link: &Link, declare: &Declare) -> Result<TopicView, CallError> {
     let wanted = declaration(topic);
     if declare.declaration != wanted {
         // It may have been taken over since it was seen: declaring less would give up the queues that it has got.
@@ -188,9 +201,7 @@ async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, c
 mod tests {
     use std::{net::TcpListener, sync::Mutex, time::Duration};
 
-    use ferrymq_admin_api::{
-        AdminError, Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration, TopicView,
-    };
+    use ferrymq_admin_api::{Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration};
     use futures::{FutureExt, StreamExt};
 
     use super::*;
@@ -329,6 +340,41 @@ mod tests {
             assert_eq!(matches!(outcome, Plan::Settled { .. }), is_given_up, "{owner} {queue} {name}: {outcome:?}");
             let expected = if is_given_up { vec![removal(&old, owner, false, false)] } else { Vec::new() };
             assert_eq!(*removals.lock().unwrap(), expected, "{owner} {queue} {name}");
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_given_up_for_a_topic_that_would_refuse_the_queue() {
+        let spec = "{cluster: orders, queues: [{name: payments}], adoption: Refuse}";
+        let refusing = topic(spec);
+        for is_there in [true, false] {
+            let (context, _looked_at) = context_with_topics(vec![topic_resource(spec)]);
+            let mut old = topic("{cluster: orders, name: old, queues: [{name: payments}]}");
+            old.uid = "gone".to_owned();
+            let mut view = topic_view(&old);
+            view.queues.retain(|_| is_there);
+            context.links.learn(&old, Some(view));
+            let removals = Arc::new(Mutex::new(0_u32));
+            let heard = Arc::clone(&removals);
+            let owned = serde_json::to_vec(&AdminError::new(Refusal::Owned, "it is another one's")).unwrap();
+            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let (status, body) = if call.method == http::Method::GET {
+                    (http::StatusCode::OK, br#"{"entry":1}"#.to_vec())
+                } else if call.method == http::Method::DELETE {
+                    *heard.lock().unwrap() += 1;
+                    (http::StatusCode::NO_CONTENT, Vec::new())
+                } else {
+                    (http::StatusCode::CONFLICT, owned.clone())
+                };
+                Box::pin(std::future::ready(Some((status, bytes::Bytes::from(body)))))
+            });
+            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+            let observed =
+                Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
+            let outcome =
+                carry_out(&topic_resource(spec), &refusing, &observed, next(&refusing, &observed), &context).await;
+            assert_eq!(*removals.lock().unwrap(), u32::from(!is_there), "one that is missing is made, and not adopted");
+            assert_eq!(matches!(outcome, Plan::Incompatible(_)), is_there, "{outcome:?}");
         }
     }
 
