@@ -129,6 +129,34 @@ async fn a_service_lets_fewer_in_but_not_more_while_the_policy_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn annotations_of_a_service_wait_for_a_refused_policy_that_is_to_shut_somebody_out() {
+    let (both, one) = (vec!["10.20.0.0/16", "10.30.0.0/16"], vec!["10.20.0.0/16"]);
+    let annotated = |scheme: &str| json!({"type": "LoadBalancer", "annotations": {"scheme": scheme}});
+    let scheme = |server: &ApiServer| {
+        server.object("services/orders-ext-amqp").unwrap()["metadata"]["annotations"]["scheme"].clone()
+    };
+    for (before, from, expose, meanwhile) in [
+        (&both, &one, json!({"type": "LoadBalancer"}), "internal"),
+        (&both, &one, annotated("public"), "internal"),
+        (&one, &both, annotated("public"), "public"),
+    ] {
+        let server = ApiServer::new(Weather::Fine);
+        ask_for(&server, before, &annotated("internal"));
+        under(&server, async {
+            sleep(MINUTE).await;
+            server.set(Weather::RefusesOne(POLICY, refusal(422, "spec.ingress: Invalid value")));
+            ask_for(&server, from, &expose);
+            sleep(2 * MINUTE).await;
+            assert_eq!(scheme(&server), json!(meanwhile), "{from:?}, {expose}");
+            server.set(Weather::Fine);
+            sleep(3 * MINUTE).await;
+            assert_eq!(scheme(&server), expose["annotations"]["scheme"], "it goes on by itself");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_policy_and_a_service_that_are_both_to_let_others_in_do_not_wait_for_each_other() {
     for expose in [balancer(&["10.30.0.0/16"]), json!({"type": "NodePort"})] {
         let server = ApiServer::new(Weather::Fine);

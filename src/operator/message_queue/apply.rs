@@ -15,7 +15,7 @@ use crate::{
         dereference::Observed,
         strays,
         trouble::Trouble,
-        widening::{has_fewer_peers, lets_more_in},
+        widening::{has_fewer_peers, is_ahead_of_policy, lets_more_in},
     },
     names::{self, FIELD_MANAGER},
     objects::{Kind, Object, difference, fingerprint, is_there, other_writers},
@@ -70,6 +70,9 @@ pub(crate) async fn write(
         let narrows = there.as_ref().is_some_and(|there| lets_more_in(there, &object.value));
         let awaits_release = !awaited.is_empty() && !awaited.contains(&object.name) && !narrows;
         if (awaits_policy || awaits_release) && exposes(cluster, object, there.as_ref()) {
+            continue;
+        }
+        if awaits_policy && !narrows && is_ahead_of_policy(&cluster.listeners, object, observed) {
             continue;
         }
         let write = one(&cluster.namespace, object, there.as_ref(), context);

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::{
     message_queue::{access::is_within, dereference::Observed},
-    names::FIELD_MANAGER,
+    names::{FIELD_MANAGER, WRITTEN_ANNOTATION},
     objects::{Kind, Object, entries, is_there},
 };
 
@@ -61,6 +61,22 @@ fn awaited_by(listener: &ListenerPort, planned: &[Object], observed: &Observed) 
     let opening = if listener.from.is_empty() { Opening::ToEverybody } else { Opening::ToPeers };
     let services = lagging(opening, planned, observed).filter(|service| leads_to(service, &listener.name));
     services.map(ResourceExt::name_any).collect()
+}
+
+/// Whether the spec changes a Service that leads in from outside, while the policy that is there lets some come to its listener
+/// whom the spec does not. Any change may let these in: without an annotation a load balancer may be internal no more. What
+/// somebody else has changed is put back at once.
+pub(super) fn is_ahead_of_policy(listeners: &[ListenerPort], planned: &Object, observed: &Observed) -> bool {
+    let Some(there) = observed.objects.get(&(planned.kind, planned.name.clone())) else { return false };
+    let mark = &planned.value["metadata"]["annotations"][WRITTEN_ANNOTATION];
+    let is_edited = there.annotations().get(WRITTEN_ANNOTATION).is_some_and(|written| mark != written);
+    let is_too_open = |listener: &ListenerPort| match policy_of(observed) {
+        Some(policy) => peers(policy, &listener.name).is_some_and(|old| !is_within(&old, &listener.from)),
+        None => !listener.from.is_empty(),
+    };
+    is_edited
+        && leads_in(&planned.value)
+        && listeners.iter().any(|listener| leads_to(there, &listener.name) && is_too_open(listener))
 }
 
 pub(super) fn policy_of(observed: &Observed) -> Option<&DynamicObject> {
