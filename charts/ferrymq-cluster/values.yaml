@@ -114,7 +114,8 @@ topics: {}
 
 # The Users, by the names of their resources; their `cluster` is filled in. {} is a user that can log in and may do nothing.
 # A password is made where no Secret is named, and all that a client needs is in the Secret <cluster>-user-<name>. A user
-# that is null is left out. `kubectl explain mqu.spec` says more. For example:
+# that is null is left out, but stays in an upgrade with --reuse-values: use --reset-then-reuse-values.
+# `kubectl explain mqu.spec` says more. For example:
 #
 #   users:
 #     billing:
@@ -130,6 +131,7 @@ topics: {}
 users: {}
 
 # More labels and annotations of the MessageQueue and of all Topics and Users. The annotation `helm.sh/resource-policy: keep` lets
-# them stay when the release is uninstalled.
+# them stay when the release is uninstalled, and also when they are taken out of these values: such a User goes on logging in until
+# it is deleted with kubectl.
 commonLabels: {}
 commonAnnotations: {}
