@@ -31,6 +31,9 @@ const OFTEN: Duration = Duration::from_secs(1);
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
 /// What a node knew of users when it caught up last counts for so long: docs/decisions/0021-users-at-a-broker-that-is-cut-off.md.
 const USERS_COUNT_FOR: Duration = Duration::from_secs(15 * 60);
+/// A client that logs in waits so long for the majority. RabbitMQ's client for Java waits five seconds for an answer to its
+/// password, half of the time of its handshake.
+const LOGINS_WAIT_FOR: Duration = Duration::from_secs(4);
 
 /// Times that this node has caught up.
 #[derive(Default)]
@@ -77,12 +80,12 @@ impl Inner {
     ///
     /// # Errors
     ///
-    /// As [`Inner::catch_up`].
+    /// As [`Inner::catch_up`], but after [`LOGINS_WAIT_FOR`]: while the client is there to be told.
     pub(super) async fn know_users(&self) -> Result<(), Refusal> {
         if self.catalogue.get().is_some_and(|open| open.currency.knows_users()) {
             return Ok(());
         }
-        self.catch_up().await
+        timeout(LOGINS_WAIT_FOR, self.catch_up()).await.map_err(|_| cut_off())?
     }
 
     /// As [`Inner::catch_up`], but a node that is cut off, or has not caught up since it started, says so at once: for those who

@@ -1,15 +1,19 @@
 //! Who logs in, and the sessions of users that go.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::{Event, EventSender, Identity, Login, LoginRefused, Refusal};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 use super::{Inner, UserRefusal, owned::Owned};
 use crate::{
     access::{is_same, number_of},
     catalogue::{Answer, Catalogue, Command, UserRecord},
 };
+
+/// A login is answered within this time, whatever it waits for. A handshake ends without a word after ten seconds, which clients
+/// take for a wrong password.
+const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 
 /// A session of this node.
 pub(crate) struct OpenSession {
@@ -22,6 +26,11 @@ pub(crate) struct OpenSession {
 
 impl Inner {
     pub(super) async fn check_password(&self, login: Login) -> Result<Identity, LoginRefused> {
+        let busy = |_| LoginRefused::Unavailable { reason: "too many logins wait for their turn".into() };
+        timeout(ANSWER_WITHIN, self.identify(login)).await.map_err(busy)?
+    }
+
+    async fn identify(&self, login: Login) -> Result<Identity, LoginRefused> {
         let user = login.credentials.user.clone();
         let unavailable = |refusal: Refusal| LoginRefused::Unavailable { reason: refusal.to_string() };
         if !self.catalogue(Catalogue::is_formed).map_err(unavailable)? {
@@ -101,18 +110,50 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::{net::Ipv4Addr, time::Duration};
+    use std::net::Ipv4Addr;
 
     use ferrymq_core::Credentials;
     use futures::FutureExt as _;
-    use tokio::time::timeout;
+    use tokio::time::Instant;
 
     use super::*;
-    use crate::node::fixture::{lead_catalogue, leader};
+    use crate::node::fixture::{catalogue_of, form_with_queue, lead_catalogue, leader, node};
 
     fn login(password: &str, address: Ipv4Addr) -> Login {
         let credentials = Credentials { user: "app".into(), password: password.into() };
         Login { credentials, address: address.into() }
+    }
+
+    fn is_for_now(refused: &LoginRefused, why: &str) -> bool {
+        matches!(refused, LoginRefused::Unavailable { reason } if reason.contains(why))
+    }
+
+    #[tokio::test]
+    async fn a_login_without_a_majority_is_refused_for_now_while_its_client_waits() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        form_with_queue(&node, None);
+        tokio::time::pause();
+        let begun = Instant::now();
+        let refused = node.check_password(login("secret", Ipv4Addr::LOCALHOST)).await.err().unwrap();
+        assert!(is_for_now(&refused, "majority"), "{refused}");
+        assert_eq!(begun.elapsed().as_secs(), 4);
+    }
+
+    #[tokio::test]
+    async fn a_login_whose_turn_does_not_come_is_refused_for_now_before_its_handshake_ends() {
+        let (node, ..) = leader().await;
+        lead_catalogue(&node).await;
+        node.know_users().await.unwrap();
+        tokio::time::pause();
+        // The second one is given the turn of the address, and gets no further.
+        let mut ahead = ["one", "two"].map(|guess| Box::pin(node.check_password(login(guess, Ipv4Addr::LOCALHOST))));
+        for guess in &mut ahead {
+            assert!(guess.as_mut().now_or_never().is_none());
+        }
+        let waiting = node.check_password(login("secret", Ipv4Addr::LOCALHOST));
+        let refused = timeout(Duration::from_secs(8), waiting).await.unwrap().err().unwrap();
+        assert!(is_for_now(&refused, "turn"), "{refused}");
     }
 
     #[tokio::test]
