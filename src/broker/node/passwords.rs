@@ -57,9 +57,11 @@ pub(super) struct Passwords {
 
 #[derive(Default)]
 struct Known {
-    /// Of each user the one that was right last.
+    /// Of each user the one that was brought last of those that were right.
     right: HashMap<String, Right>,
     wrong: VecDeque<u64>,
+    /// How many were brought.
+    brought: u64,
 }
 
 /// A password that was right, and where it was brought from.
@@ -69,12 +71,21 @@ struct Right {
 }
 
 /// A password that was brought for a user, as keyed hashes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 struct Given {
     /// With the hash that the user has. Only this says whether it is right.
     against_stored: u64,
     /// Whatever hash the user has. This says no more than who need not wait.
     text: u64,
+    /// Counts up as they are brought. Checks end in another order, and a later login has the later hash.
+    number: u64,
+}
+
+impl Given {
+    /// The same password, against the same hash.
+    fn is_same(self, other: Self) -> bool {
+        (self.against_stored, self.text) == (other.against_stored, other.text)
+    }
 }
 
 impl Default for Passwords {
@@ -99,7 +110,9 @@ impl Passwords {
     pub(super) async fn is_right(&self, user: &str, stored: Option<&str>, password: &str, address: IpAddr) -> bool {
         let stored = stored.unwrap_or(NOBODYS);
         let login = (user, stored, password);
-        let given = Given { against_stored: self.key.hash_one(login), text: self.key.hash_one((user, password)) };
+        let number = self.known().next_number();
+        let given =
+            Given { against_stored: self.key.hash_one(login), text: self.key.hash_one((user, password)), number };
         // Also for where it came from before. Else each new pod would wait in the turn of its /64, and any neighbour that
         // guesses could keep it out.
         let address = counted_as(address);
@@ -211,9 +224,14 @@ impl Passwords {
 }
 
 impl Known {
+    fn next_number(&mut self) -> u64 {
+        self.brought += 1;
+        self.brought
+    }
+
     /// Whether a password is right, where that is known.
     fn says(&self, user: &str, given: Given) -> Option<bool> {
-        if self.right.get(user).is_some_and(|right| right.given == given) {
+        if self.right.get(user).is_some_and(|right| right.given.is_same(given)) {
             return Some(true);
         }
         self.wrong.contains(&given.against_stored).then_some(false)
@@ -226,7 +244,7 @@ impl Known {
 
     fn came_from(&mut self, user: &str, given: Given, address: IpAddr) {
         let Some(right) = self.right.get_mut(user) else { return };
-        if right.given == given && !right.from.contains(&address) {
+        if right.given.is_same(given) && !right.from.contains(&address) {
             right.from.truncate(MOST_ADDRESSES - 1);
             right.from.push_front(address);
         }
@@ -234,9 +252,13 @@ impl Known {
 
     fn learn(&mut self, user: &str, given: Given, address: IpAddr, right: bool) {
         if right {
-            let same = self.right.remove(user).filter(|before| before.given.text == given.text);
-            let from = same.map(|before| before.from).unwrap_or_default();
-            self.right.insert(user.to_owned(), Right { given, from });
+            // One that has waited may be right by a hash that was replaced meanwhile.
+            let is_late = self.right.get(user).is_some_and(|known| known.given.number > given.number);
+            if !is_late {
+                let same = self.right.remove(user).filter(|before| before.given.text == given.text);
+                let from = same.map(|before| before.from).unwrap_or_default();
+                self.right.insert(user.to_owned(), Right { given, from });
+            }
             self.came_from(user, given, address);
             return;
         }
@@ -418,6 +440,21 @@ mod tests {
         assert!(passwords.is_right("billing", Some(&new), "another", FAR).await);
         let _of_a_guess = passwords.addresses.take(NEAR).await;
         assert_eq!(passwords.is_right("billing", Some(&new), "another", NEAR).now_or_never(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_old_password_that_has_waited_leaves_the_new_one_its_addresses() {
+        let passwords = Passwords::default();
+        let old = passwords.hash("secret".into()).await.unwrap();
+        let new = passwords.hash("another".into()).await.unwrap();
+        let of_a_guess = passwords.addresses.take(FAR).await;
+        let mut waiting = pin!(passwords.is_right("billing", Some(&old), "secret", FAR));
+        assert!(poll!(waiting.as_mut()).is_pending());
+        assert!(passwords.is_right("billing", Some(&new), "another", NEAR).await);
+        drop(of_a_guess);
+        assert!(waiting.await, "it is right by the hash that it came with");
+        let _of_a_guess = passwords.addresses.take(NEAR).await;
+        assert_eq!(passwords.is_right("billing", Some(&new), "another", NEAR).now_or_never(), Some(true));
     }
 
     #[tokio::test]
