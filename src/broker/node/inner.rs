@@ -18,8 +18,8 @@ use tokio::{
 
 use super::{
     OpenSession, ScrubFigures, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads,
-    late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, passwords::Passwords, reach::Reach, search::Search,
-    willingness::Willingness,
+    late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, passwords::Passwords,
+    reach::Reach, search::Search, willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -62,6 +62,7 @@ pub(crate) struct Inner {
     pub(super) clocks: Clocks,
     pub(super) reader: DiskReader,
     pub(super) distant_reads: DistantReads,
+    pub(super) log_answers: LogAnswers,
     pub(super) left_behind: LeftBehind,
     outboxes: RwLock<HashMap<u32, Arc<Outbox>>>,
     backlog: Arc<Backlog>,
@@ -150,6 +151,7 @@ impl Inner {
             clocks: Clocks::default(),
             reader,
             distant_reads: DistantReads::new(),
+            log_answers: LogAnswers::default(),
             left_behind: LeftBehind::default(),
             outboxes: RwLock::default(),
             backlog,

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use ferrymq_core::{LogPosition, Refusal};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
@@ -140,11 +141,32 @@ impl Inner {
         self.distant_reads.read(DistantRead { node, shard, queue, from }, ask).await
     }
 
-    pub(super) async fn read_log_here(&self, shard: u32, queue: u64, from: u64, wait: u32) -> Result<LogBatch, String> {
+    /// The answer to another node's read. Where there is no room for a large one in time, it has no messages: the node asks again.
+    pub(super) async fn read_log_here(
+        &self,
+        asker: NodeId,
+        shard: u32,
+        queue: u64,
+        from: u64,
+        wait: u32,
+    ) -> Result<Bytes, String> {
         let replica = self.replica(shard).ok_or_else(|| format!("shard {shard} is not on this node"))?;
         let queue = QueueId::new(queue).ok_or("no log has the number 0")?;
         let wait = Duration::from_millis(wait.into()).min(WAIT);
-        Ok(replica.read_log(&self.reader, &LogRead { queue, from, wait }).await)
+        let mut found = replica.until_found(&LogRead { queue, from, wait }).await;
+        // Who reads a message of another queue again has taken memory for it, and gives it back after a few empty answers.
+        let is_log = || matches!(self.catalogue(|catalogue| catalogue.log(queue).is_some()), Ok(true));
+        let Some(bytes) = replica.bytes_if_large(queue, &found).filter(|_| is_log()) else {
+            return Ok(replica.read_found(&self.reader, queue, found).await.encode());
+        };
+        let mut room = self.log_answers.try_take(asker, bytes);
+        if room.is_none() {
+            found.let_go();
+            room = self.log_answers.take(asker, bytes).await;
+        }
+        let Some(room) = room else { return Ok(LogBatch::default().encode()) };
+        let answer = replica.read_found(&self.reader, queue, found).await.encode();
+        Ok(room.around(answer))
     }
 
     /// Removes what is too old or too much from the logs that this node leads. Every replica removes the same, because the
@@ -220,14 +242,17 @@ impl Inner {
 mod tests {
     use std::{cell::OnceCell, collections::BTreeSet};
 
-    use bytes::{Bytes, BytesMut};
+    use bytes::BytesMut;
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
     use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::{lead_catalogue, leader, leader_with, settings, until};
+    use crate::node::{
+        fixture::{lead_catalogue, leader, leader_with, settings, until},
+        log_answers::ROOM,
+    };
 
     #[test]
     fn a_partition_waits_for_minutes_at_most_and_for_a_small_part_of_its_age() {
@@ -237,13 +262,18 @@ mod tests {
 
     /// Gives a queue more than its retention allows, and has the node find that its catalogue is current.
     async fn overfill(node: &Inner, queue: &QueuePlace) {
+        overfill_with(node, queue, Bytes::from_static(b"message")).await;
+    }
+
+    /// The same, by two messages with this body.
+    async fn overfill_with(node: &Inner, queue: &QueuePlace, body: Bytes) {
         let catalogue = lead_catalogue(node).await;
         catalogue.machine().catalogue.logs.queues.insert(queue.id.get(), Retention { age: None, bytes: Some(1) });
         let message = Message {
             exchange: ExchangeName::default_exchange(),
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
-            body: Bytes::from_static(b"message"),
+            body,
         };
         let replica = node.replica(queue.shard).unwrap();
         for sequence in 1..=2 {
@@ -284,6 +314,33 @@ mod tests {
         until(|| last_sent() > first).await;
         assert!(node.store.holds(replaced), "its removal waits for the disk");
         disk.mend();
+    }
+
+    #[tokio::test]
+    async fn large_answers_that_wait_to_go_out_to_a_node_are_no_more_than_its_room() {
+        const BODY: usize = 300 << 10;
+        let (node, queue, _) = leader().await;
+        let read = |asker| node.read_log_here(asker, queue.shard, queue.id.get(), 1, 0);
+        // From now on what comes is kept in memory, so that a read waits for nothing but room.
+        assert!(read(2).await.unwrap().is_empty());
+        overfill_with(&node, &queue, vec![7; BODY].into()).await;
+
+        let mut waiting: Vec<Bytes> = (0..200).map_while(|_| read(2).now_or_never()?.ok()).collect();
+        assert_eq!(waiting.len(), ROOM as usize / BODY);
+        assert!(read(3).now_or_never().is_some(), "another node has its own");
+        let mut next = Box::pin(read(2));
+        assert!(next.as_mut().now_or_never().is_none());
+        let written = waiting.pop().unwrap().to_vec();
+        assert!(next.await.unwrap() == written, "it gets the same from the journal");
+    }
+
+    #[tokio::test]
+    async fn a_large_message_is_known_for_one_before_it_is_read_from_the_journal() {
+        let (node, queue, _) = leader().await;
+        overfill_with(&node, &queue, vec![7; 300 << 10].into()).await;
+        let replica = node.replica(queue.shard).unwrap();
+        let found = replica.until_found(&LogRead { queue: queue.id, from: 1, wait: Duration::ZERO }).await;
+        assert_eq!(replica.bytes_if_large(queue.id, &found).map(|bytes| bytes >> 10), Some(300));
     }
 
     #[tokio::test]

@@ -15,6 +15,7 @@
 //! | `currency.rs` | how this node's copy of the catalogue catches up with the cluster's |
 //! | `logs.rs` | reading logs from whichever replica, and what retention removes of them |
 //! | `distant_reads.rs` | the turns of reads of logs at other nodes |
+//! | `log_answers.rs` | room for large answers to reads of logs from other nodes |
 //! | `left_behind.rs` | mirrors of this node whose logs are read at their leaders, as these send them nothing |
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
@@ -72,6 +73,7 @@ mod late;
 mod leaders;
 mod left_behind;
 mod level;
+mod log_answers;
 mod logs;
 #[cfg(feature = "simulation")]
 mod looked_into;

@@ -61,8 +61,8 @@ impl Receive for Inner {
 
     async fn call(&self, from: &Hello, request: Bytes) -> Result<Bytes, String> {
         let call = decode(&request).map_err(|error| error.to_string())?;
-        if let Call::ReadLog { shard, queue, from, wait } = call {
-            return self.read_log_here(shard, queue, from, wait).await.map(|batch| batch.encode());
+        if let Call::ReadLog { shard, queue, from: first, wait } = call {
+            return self.read_log_here(from.node, shard, queue, first, wait).await;
         }
         if matches!(call, Call::Join { .. }) && self.is_too_old(from) {
             return Ok(encode(&Reply::TooOld));

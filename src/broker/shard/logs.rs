@@ -68,6 +68,21 @@ impl LogBatch {
     }
 }
 
+/// The messages that a read is to give, before they are read. None where none came in time.
+#[derive(Debug, Default)]
+pub(crate) struct LogFound {
+    places: Vec<(u64, Place)>,
+    /// The first of them, as far as they are in memory.
+    in_memory: LogBatch,
+}
+
+impl LogFound {
+    /// Keeps no message in memory: they will be read from the journal.
+    pub(crate) fn let_go(&mut self) {
+        self.in_memory = LogBatch::default();
+    }
+}
+
 /// Logs that are being read from this replica.
 #[derive(Debug, Default)]
 pub(super) struct Logs {
@@ -169,7 +184,7 @@ impl ShardState {
     }
 
     /// What is to be read, where there is anything, and what of it is in memory.
-    fn look(&mut self, read: &LogRead) -> (Vec<(u64, Place)>, LogBatch) {
+    fn look(&mut self, read: &LogRead) -> LogFound {
         let (machine, logs) = self.machine_and_logs();
         let places = machine.queue(read.queue).map(|queue| queue.places_from(read.from, BATCH_MESSAGES, BATCH_BYTES));
         let places = places.unwrap_or_default();
@@ -177,36 +192,62 @@ impl ShardState {
             .iter()
             .map_while(|(number, place)| Some((*number, logs.recent.message(machine, read.queue, *place)?)));
         let messages = in_memory.collect();
-        (places, LogBatch { messages })
+        LogFound { places, in_memory: LogBatch { messages } }
     }
 }
 
 impl Replica {
     /// Reads messages of a log that this replica has applied.
     pub(crate) async fn read_log(&self, reader: &DiskReader, read: &LogRead) -> LogBatch {
+        let found = self.until_found(read).await;
+        self.read_found(reader, read.queue, found).await
+    }
+
+    /// Waits for messages of a log as a read does, and reads none of them from the journal.
+    pub(crate) async fn until_found(&self, read: &LogRead) -> LogFound {
         let until = Instant::now() + read.wait;
         let changes = self.group.machine().changes_of_log(read.queue);
         let Some(mut changes) = changes else {
             // Not at once: a reader asks again without a pause for as long as its catalogue has the log.
             sleep_until(until).await;
-            return LogBatch::default();
+            return LogFound::default();
         };
         loop {
             changes.borrow_and_update();
-            let (places, in_memory) = self.group.machine().look(read);
-            if !in_memory.messages.is_empty() {
-                return in_memory;
-            }
-            if !places.is_empty() {
-                let (group, queue) = (self.group.clone(), read.queue);
-                return reader.read_in_turn(move || read_places(&group, queue, &places)).await.unwrap_or_default();
+            let found = self.group.machine().look(read);
+            if !found.places.is_empty() {
+                return found;
             }
             let changed = timeout_at(until, changes.changed()).await;
             // Where it was deleted, whoever asks finds that out from the catalogue.
             if !matches!(changed, Ok(Ok(()))) || self.group.machine().machine().queue(read.queue).is_none() {
-                return LogBatch::default();
+                return LogFound::default();
             }
         }
+    }
+
+    /// The bytes of what was found of a log, where these may be more than an answer has as a rule. Of what is not in memory, all
+    /// that the log has in the same entries counts: nothing tells which of those messages are the large ones.
+    pub(crate) fn bytes_if_large(&self, queue: QueueId, found: &LogFound) -> Option<u64> {
+        let bytes: u64 = if found.in_memory.messages.is_empty() {
+            let (first, last) = (found.places.first()?.0, found.places.last()?.1.entry);
+            let state = self.group.machine();
+            let entries = state.machine().queue(queue)?.entries_from(first);
+            entries.take_while(|(entry, _)| *entry <= last).map(|(_, bytes)| bytes).sum()
+        } else {
+            found.in_memory.messages.iter().map(|(_, bytes)| bytes.len() as u64).sum()
+        };
+        (bytes > BATCH_BYTES).then_some(bytes)
+    }
+
+    /// Reads what was found of a log.
+    pub(crate) async fn read_found(&self, reader: &DiskReader, queue: QueueId, found: LogFound) -> LogBatch {
+        let LogFound { places, in_memory } = found;
+        if places.is_empty() || !in_memory.messages.is_empty() {
+            return in_memory;
+        }
+        let group = self.group.clone();
+        reader.read_in_turn(move || read_places(&group, queue, &places)).await.unwrap_or_default()
     }
 }
 
