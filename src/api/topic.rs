@@ -98,7 +98,8 @@ pub struct TopicSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_owned()]))]
     pub queues: Vec<TopicQueueSpec>,
 
-    /// What becomes of exchange, bindings, queues and messages when this resource is deleted.
+    /// What becomes of exchange, bindings, queues and messages when this resource is deleted. Where another `Topic` waits
+    /// for all of it, as after a rename, nothing is deleted, and that one takes it over; not one whose `adoption` is `Refuse`.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
@@ -189,7 +190,7 @@ pub enum DeletionPolicy {
     /// All of it stays in the broker, and belongs to nobody.
     #[default]
     Retain,
-    /// All of it goes, with its messages.
+    /// All of it goes, with its messages; but a queue that another `Topic` waits to adopt keeps those that it has.
     Delete,
     /// All of it goes as soon as its queues are empty; until then the resource stays, and says so.
     DeleteIfEmpty,

@@ -13,6 +13,7 @@ use crate::{
     links::Link,
     topic::{
         dereference::{Observed, left_behind},
+        heirs::Heirs,
         plan::{Declare, Plan, declaration, next},
     },
 };
@@ -132,7 +133,8 @@ fn removal(topic: &CheckedTopic, owner: &str, delete: bool, only_if_empty: bool)
     }
 }
 
-/// Does with a topic as its deletion policy says. Gives why the resource has to stay for now, or nothing where it may go.
+/// Does with a topic as its deletion policy says, but for what its [`Heirs`] take. Gives why the resource has to stay for now, or
+/// nothing where it may go.
 pub(crate) async fn remove(
     resource: &Topic,
     topic: &CheckedTopic,
@@ -153,11 +155,18 @@ pub(crate) async fn remove(
         Parting::Tell => {}
     }
     let Some(link) = &observed.link else { return waits(&observed.silence) };
+    let heirs = Heirs::of(resource, context);
+    let (delete, only_if_empty) = if heirs.take_all_of(resource) { (false, false) } else { (delete, only_if_empty) };
     if !delete {
         declare_last_edit(resource, observed, link, context).await;
     }
     // The brokers may not have heard of the last edit. From the resource: what was checked of it has no queues.
-    let queues = Some(resource.spec.queues.iter().map(|queue| queue.name.clone()).collect());
+    let mut queues: Vec<String> = resource.spec.queues.iter().map(|queue| queue.name.clone()).collect();
+    if delete && !only_if_empty {
+        // One that is not named keeps its messages, and loses the bindings of this topic.
+        queues.retain(|queue| !heirs.take_queue(queue));
+    }
+    let queues = Some(queues);
     match link.client.remove_topic(&TopicRemoval { queues, ..removal(topic, &topic.uid, delete, only_if_empty) }).await
     {
         Ok(()) => {
@@ -396,6 +405,70 @@ mod tests {
             assert_eq!(remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap(), None);
         }
         assert_eq!(*told.lock().unwrap(), [Some(vec!["payments".to_owned()]), Some(Vec::new())]);
+    }
+
+    type Change = fn(&mut Topic);
+
+    /// Whether a topic with this policy is deleted beside another one that is changed so, and the queues that are named.
+    async fn removed_beside(policy: &str, change: Change) -> (bool, String) {
+        let resource = topic_resource(&format!(
+            "{{cluster: orders, partitions: 2, bindings: [{{source: billing}}], queues: [{{name: a}}, {{name: b}}], \
+             deletionPolicy: {policy}}}"
+        ));
+        let mut other = resource.clone();
+        other.spec.name = other.metadata.name.replace("renamed".to_owned());
+        other.metadata.uid = Some("uid-of-renamed".to_owned());
+        change(&mut other);
+        let (context, _looked_at) = context_with_topics(vec![resource.clone(), other]);
+        let told = Arc::new(Mutex::new(Vec::new()));
+        let heard = Arc::clone(&told);
+        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+            heard.lock().unwrap().push(serde_json::from_slice::<TopicRemoval>(&call.body).unwrap());
+            Box::pin(async { Some((http::StatusCode::NO_CONTENT, bytes::Bytes::new())) })
+        });
+        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+        let observed = Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
+        let named = topic(&format!("{{cluster: orders, deletionPolicy: {policy}}}"));
+        assert_eq!(remove(&resource, &named, &observed, &context).await.unwrap(), None);
+        let told = told.lock().unwrap().remove(0);
+        (told.delete, told.queues.unwrap().join(" "))
+    }
+
+    #[tokio::test]
+    async fn a_topic_whose_resource_is_renamed_is_handed_over_whole() {
+        for policy in ["Delete", "DeleteIfEmpty"] {
+            assert!(!removed_beside(policy, |_| {}).await.0, "{policy}");
+            assert!(!removed_beside(policy, |other| other.spec.partitions = 3).await.0, "{policy}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_is_deleted_spares_the_queues_that_another_one_waits_for() {
+        let changes: [(Change, &str); 5] = [
+            (|other| other.spec.name = None, ""),
+            (|other| other.spec.exchange_type = ferrymq_api::ExchangeType::Fanout, ""),
+            (|other| other.spec.partitions = 1, ""),
+            (|other| other.spec.bindings.clear(), ""),
+            (|other| other.spec.queues.truncate(1), "b"),
+        ];
+        for (change, going) in changes {
+            assert_eq!(removed_beside("Delete", change).await, (true, going.to_owned()));
+            assert_eq!(removed_beside("DeleteIfEmpty", change).await, (true, "a b".to_owned()), "it waits for both");
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_spared_for_a_topic_that_would_not_take_it() {
+        let changes: [Change; 5] = [
+            |other| other.spec.adoption = ferrymq_api::AdoptionPolicy::Refuse,
+            |other| other.metadata.deletion_timestamp = serde_json::from_str(r#""2026-11-22T12:00:00Z""#).unwrap(),
+            |other| other.metadata.namespace = Some("elsewhere".to_owned()),
+            |other| other.spec.cluster = "mails".to_owned(),
+            |other| other.spec.virtual_host = "staging".to_owned(),
+        ];
+        for change in changes {
+            assert_eq!(removed_beside("Delete", change).await, (true, "a b".to_owned()));
+        }
     }
 
     #[tokio::test]

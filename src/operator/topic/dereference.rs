@@ -104,7 +104,7 @@ pub(crate) fn left_behind(topic: &CheckedTopic, context: &Context) -> Vec<Arc<To
     others
 }
 
-fn name_of(topic: &Topic) -> Option<&str> {
+pub(super) fn name_of(topic: &Topic) -> Option<&str> {
     topic.spec.name.as_deref().or(topic.metadata.name.as_deref())
 }
 

@@ -2,6 +2,7 @@
 
 mod apply;
 mod dereference;
+mod heirs;
 mod namespaces;
 mod plan;
 mod status;

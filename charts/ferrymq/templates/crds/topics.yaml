@@ -91,7 +91,7 @@ spec:
                       rule: "self == oldSelf"
                 deletionPolicy:
                   default: Retain
-                  description: What becomes of exchange, bindings, queues and messages when this resource is deleted.
+                  description: "What becomes of exchange, bindings, queues and messages when this resource is deleted. Where another `Topic` waits\nfor all of it, as after a rename, nothing is deleted, and that one takes it over; not one whose `adoption` is `Refuse`."
                   enum:
                     - Retain
                     - Delete
