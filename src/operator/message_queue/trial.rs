@@ -51,7 +51,7 @@ pub(crate) struct Refused {
 impl Refused {
     /// The refusal that there is now, after the one before.
     fn seen(revision: &str, before: Option<&Self>, observed: &Observed, now: Timestamp) -> Option<Self> {
-        let why = observed.pod_refusal.as_deref().filter(|why| !why.contains(CLAIM_GOES))?;
+        let why = why_refused(observed)?;
         let pause = before.map_or(FIRST_PAUSE, |before| before.pause.saturating_mul(2).min(LONGEST_PAUSE));
         Some(Self { revision: revision.to_owned(), why: shortened(why), second: now.as_second(), pause })
     }
@@ -129,8 +129,22 @@ pub(crate) fn next(
     // Who is replaced is to get it; and where nobody serves there is no majority to be kept, but one to be had.
     let is_given = matches!(restart, Restart::Replace(_) | Restart::Ask(_));
     let protects = is_tried || observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
-    let tried = (has_begun && !is_given && protects).then(|| revision.to_owned());
+    let goes_on = is_tried && are_all_made_anew(observed, is_given);
+    let tried = ((has_begun && !is_given && protects) || goes_on).then(|| revision.to_owned());
     Some(Trial { served, tried, refused })
+}
+
+/// Whether `replicas` is 0, or the pods have yet to come back from that. The one that tried something has gone with the others,
+/// and all would get it at once. Not where they are refused as they were: what is new may be the only way back.
+fn are_all_made_anew(observed: &Observed, is_given: bool) -> bool {
+    let none_serves = !observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
+    let come_back = none_serves && is_one_made_anew(observed) && why_refused(observed).is_none();
+    observed.replicas() == 0 || (come_back && !is_given)
+}
+
+/// Why a pod is not made, where that may be for what it is made of.
+fn why_refused(observed: &Observed) -> Option<&str> {
+    observed.pod_refusal.as_deref().filter(|why| !why.contains(CLAIM_GOES))
 }
 
 /// Whether the StatefulSet says that one broker tries something.
