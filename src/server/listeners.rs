@@ -203,7 +203,7 @@ async fn secured<B: Broker>(
     drop(side);
     match accepted {
         Ok(socket) => {
-            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.get_ref().0), address, settings, told).await;
+            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket()), address, settings, told).await;
         }
         Err(AcceptError::Plain) => tracing::warn!(
             %address, listener,

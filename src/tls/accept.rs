@@ -3,9 +3,9 @@
 use std::{io, time::Duration};
 
 use tokio::{net::TcpStream, time::timeout};
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::TlsAcceptor;
 
-use crate::HANDSHAKE_BYTE;
+use crate::{Guarded, HANDSHAKE_BYTE};
 
 /// Why a connection did not become one of TLS.
 #[derive(Debug, thiserror::Error)]
@@ -30,12 +30,12 @@ pub async fn accept(
     acceptor: &TlsAcceptor,
     socket: TcpStream,
     limit: Duration,
-) -> Result<TlsStream<TcpStream>, AcceptError> {
+) -> Result<Guarded<TcpStream>, AcceptError> {
     let handshake = async {
         if !begins_with_tls(&socket).await? {
             return Err(AcceptError::Plain);
         }
-        Ok(acceptor.accept(socket).await?)
+        Ok(Guarded::accept(acceptor, socket).await?)
     };
     timeout(limit, handshake).await.unwrap_or(Err(AcceptError::TimedOut(limit)))
 }

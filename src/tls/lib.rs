@@ -18,6 +18,7 @@
 //! | `reloaded.rs` | [`Reloaded`]: what was made of a directory, made again when it changes |
 //! | `sides.rs` | [`ClientSide`], [`ClusterSide`], [`Trust`]: settings of TLS connections |
 //! | `accept.rs` | [`accept()`]: a handshake, bounded, clear about whoever speaks no TLS |
+//! | `guarded.rs` | [`Guarded`]: what was accepted, ended where it sends records without anything in them |
 //! | `peer.rs` | both ends of a connection within a cluster show a certificate of this cluster |
 //! | `authority.rs` | [`Authority`]: makes certificates |
 //!
@@ -28,6 +29,7 @@ mod accept;
 mod authority;
 mod certificate;
 mod files;
+mod guarded;
 mod identity;
 mod peer;
 mod provider;
@@ -38,6 +40,7 @@ pub use accept::{AcceptError, accept};
 pub use authority::{Authority, AuthorityError, BACKDATED, Issued, Usage};
 pub use certificate::{Certificate, certificates, pem};
 pub use files::{CA_FILE, CERTIFICATE_FILE, FileError, Files, KEY_FILE};
+pub use guarded::Guarded;
 pub use identity::{Identity, IdentityError};
 pub use provider::install;
 pub use reloaded::{LoadError, POLL, Reloaded, Side};

@@ -1,0 +1,275 @@
+//! Ends a connection that sends TLS records without anything in them.
+//!
+//! rustls limits updates of keys in a row, and empty records in a row, but each of them lets the other begin again. An update
+//! costs key derivations, no reader above TLS learns of it, and a read goes on through thousands of them.
+//!
+//! So records are counted beneath TLS, and taken off again above it where they had plaintext. Records, not bytes: one may have a
+//! single byte, or much padding, or a long chain of certificates; and a byte that paid for its record would pay for an update too.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use tokio::{
+    io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf},
+    time::Instant,
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+/// The most records without plaintext. A handshake has some five.
+const MOST_BARREN: usize = 256;
+/// After so long there may be as many again: a connection that says little may update its keys by the clock.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
+/// So many bytes of plaintext make up for one of them.
+const RECORD_WORTH: usize = 1024;
+
+/// An accepted connection of TLS. Reading fails where the other side sends many records without plaintext.
+pub struct Guarded<T> {
+    tls: TlsStream<Counted<T>>,
+    /// What went wrong behind the plaintext that was read last.
+    failed: Option<io::Error>,
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
+    /// Does the handshake, whose records count too. Not bounded in time.
+    pub(crate) async fn accept(acceptor: &TlsAcceptor, socket: T) -> io::Result<Self> {
+        let counted = Counted { socket, records: Records::default(), owed: 0, since: Instant::now() };
+        Ok(Self { tls: acceptor.accept(counted).await?, failed: None })
+    }
+
+    /// The socket beneath.
+    pub fn socket(&self) -> &T {
+        &self.tls.get_ref().0.socket
+    }
+
+    /// Reads of one record, as rustls gives the plaintext of each by itself. Gives how many bytes; none at the end.
+    fn poll_record(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
+        let text = ready!(Pin::new(&mut self.tls).poll_fill_buf(cx))?;
+        let count = text.len().min(buf.remaining());
+        let worth = if count == text.len() { count + RECORD_WORTH } else { count };
+        buf.put_slice(&text[..count]);
+        if count > 0 {
+            Pin::new(&mut self.tls).consume(count);
+            let counted = self.tls.get_mut().0;
+            counted.owed = counted.owed.saturating_sub(worth);
+        }
+        Poll::Ready(Ok(count))
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Guarded<T> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if let Some(error) = this.failed.take() {
+            return Poll::Ready(Err(error));
+        }
+        let mut count = ready!(this.poll_record(cx, buf))?;
+        // All that is there: a record at a time would be slow.
+        while count > 0 && buf.remaining() > 0 {
+            let Poll::Ready(read) = this.poll_record(cx, buf) else { break };
+            count = read.unwrap_or_else(|error| {
+                this.failed = Some(error);
+                0
+            });
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Guarded<T> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.tls).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.tls).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.tls.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tls).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.tls).poll_shutdown(cx)
+    }
+}
+
+/// A socket whose records are counted.
+struct Counted<T> {
+    socket: T,
+    records: Records,
+    /// [`RECORD_WORTH`] for each record that was not made up for.
+    owed: usize,
+    /// When that was forgotten last.
+    since: Instant,
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for Counted<T> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        // Before a read, not after it: rustls reads on only when all plaintext was taken, and so has been taken off.
+        if this.owed > MOST_BARREN * RECORD_WORTH {
+            if this.since.elapsed() < FORGOTTEN_AFTER {
+                let why = "it sends hundreds of TLS records without data, such as updates of its keys";
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
+            }
+            this.owed = 0;
+            this.since = Instant::now();
+        }
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut this.socket).poll_read(cx, buf))?;
+        this.owed += this.records.count(&buf.filled()[before..]) * RECORD_WORTH;
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for Counted<T> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+/// Where records begin. Each has a header that is not encrypted, and ends with its length (RFC 8446, section 5.1).
+#[derive(Default)]
+struct Records {
+    header: [u8; 5],
+    /// Bytes of it that have come.
+    seen: usize,
+    /// Bytes until the next one.
+    left: usize,
+}
+
+impl Records {
+    /// How many headers end in these bytes, which come next.
+    fn count(&mut self, mut bytes: &[u8]) -> usize {
+        let mut count = 0;
+        loop {
+            let passed = self.left.min(bytes.len());
+            self.left -= passed;
+            let Some((byte, rest)) = bytes[passed..].split_first() else { return count };
+            bytes = rest;
+            self.header[self.seen] = *byte;
+            self.seen += 1;
+            if self.seen == self.header.len() {
+                let [.., high, low] = self.header;
+                self.left = usize::from(u16::from_be_bytes([high, low]));
+                self.seen = 0;
+                count += 1;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+
+    use super::*;
+    use crate::{Authority, ClientSide, Files, Identity, Side, Trust, Usage};
+
+    type Client = tokio_rustls::client::TlsStream<DuplexStream>;
+
+    /// With room between them for all that a test sends.
+    async fn connected() -> (Client, Guarded<DuplexStream>) {
+        let (name, now, hour) = ("orders.shop.svc", SystemTime::now(), Duration::from_secs(3600));
+        let authority = Authority::make("orders", now, hour * 24).unwrap();
+        let issued = authority.issue(&[name.to_owned()], Usage::BothEnds, now, hour).unwrap();
+        let (certificate, key) = (issued.certificate.as_bytes().to_vec(), issued.key.as_bytes().to_vec());
+        let identity = Identity::check(&Files { certificate, key, authorities: None }, now).unwrap();
+        let side = ClientSide::make(&identity, &()).unwrap();
+        let trust = Trust::new(authority.pem().certificate.as_bytes(), name).unwrap();
+        let (near, far) = duplex(4 << 20);
+        let dialled = trust.connector().connect(trust.name.clone(), near);
+        let (client, server) = tokio::join!(dialled, Guarded::accept(&side.acceptor, far));
+        (client.unwrap(), server.unwrap())
+    }
+
+    /// So many times: updates of the keys, and a record with this text, after which rustls allows as many again.
+    async fn send(client: &mut Client, times: usize, updates: usize, text: &[u8]) {
+        for _ in 0..times {
+            for _ in 0..updates {
+                client.get_mut().1.refresh_traffic_keys().unwrap();
+            }
+            client.write_all(text).await.unwrap();
+            client.flush().await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_updates_its_keys_without_pause_is_read_no_further() {
+        for updates in [1, 30] {
+            let (mut client, mut server) = connected().await;
+            // What was said before buys nothing.
+            send(&mut client, 1, 0, &vec![7; 1 << 20]).await;
+            send(&mut client, 4 * MOST_BARREN / updates, updates, b"!").await;
+            client.shutdown().await.unwrap();
+            let error = server.read_to_end(&mut Vec::new()).await.unwrap_err();
+            assert!(error.to_string().contains("records without data"), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_of_one_byte_are_all_read_and_as_many_at_a_time_as_are_there() {
+        let (mut client, mut server) = connected().await;
+        send(&mut client, 5000, 0, b"!").await;
+        client.shutdown().await.unwrap();
+        tokio::task::yield_now().await;
+        assert_eq!(server.read(&mut [0; 100]).await.unwrap(), 100);
+        assert_eq!(server.read_to_end(&mut Vec::new()).await.unwrap(), 4900);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn keys_may_be_updated_again_and_again_as_data_or_time_goes_by() {
+        let (mut client, mut server) = connected().await;
+        send(&mut client, 2 * MOST_BARREN, 1, &[7; RECORD_WORTH]).await;
+        server.read_exact(&mut vec![0; 2 * MOST_BARREN * RECORD_WORTH]).await.unwrap();
+        for _ in 0..4 {
+            send(&mut client, 10, 20, b"!").await;
+            server.read_exact(&mut [0; 10]).await.unwrap();
+            tokio::time::advance(FORGOTTEN_AFTER).await;
+        }
+    }
+
+    #[test]
+    fn records_are_counted_wherever_reads_end() {
+        let bytes = [&[23_u8, 3, 3, 1, 2][..], &[0; 258], &[23, 3, 3, 0, 0], &[23, 3, 3, 0, 1, 9]].concat();
+        for at_a_time in 1..=bytes.len() {
+            let mut records = Records::default();
+            assert_eq!(bytes.chunks(at_a_time).map(|read| records.count(read)).sum::<usize>(), 3);
+            assert_eq!((records.seen, records.left), (0, 0));
+        }
+    }
+}
