@@ -45,7 +45,7 @@ pub use log::{LogDeclaration, LogFilter, LogKey, LogPosition};
 pub use memory::{Memory, Share, Work};
 pub use message::{Message, Properties, PropertyFormat};
 pub use name::{ExchangeName, InvalidName, MAX_NAME_BYTES, QueueName, RoutingKey, VirtualHostName};
-pub use places::{Lost, MostPlaces, NoPlace, Place, Places};
+pub use places::{Lost, MostPlaces, NoPlace, Place, Places, unless_lost};
 pub use refusal::{Kind, Refusal};
 pub use room::is_mostly_empty;
 

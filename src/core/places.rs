@@ -99,8 +99,19 @@ pub enum NoPlace {
     },
 }
 
-/// Ready when a stranger has lost its place to another one, and is to go.
-pub type Lost = oneshot::Receiver<()>;
+/// Tells [`unless_lost`] when a stranger has lost its place to another one, and is to go.
+#[derive(Debug)]
+pub struct Lost(oneshot::Receiver<()>);
+
+/// Serves a connection until that is done; `None` where another one needed its place before.
+pub async fn unless_lost<T>(lost: Lost, served: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        // First: who sends without pause uses up the task's turn, after which nothing else is seen to be ready.
+        _ = lost.0 => None,
+        done = served => Some(done),
+    }
+}
 
 impl Places {
     /// So many places.
@@ -152,7 +163,7 @@ impl Places {
         of_address.all += 1;
         *of_address.counts.entry(from).or_default() += 1;
         of_address.strangers.insert(number, Stranger { from, since: Instant::now(), stays });
-        Ok((Place { places: self.0.clone(), address, number, kept: Mutex::default() }, lost))
+        Ok((Place { places: self.0.clone(), address, number, kept: Mutex::default() }, Lost(lost)))
     }
 }
 
@@ -269,6 +280,8 @@ impl Drop for Place {
 
 #[cfg(test)]
 mod tests {
+    use tokio::task::coop::consume_budget;
+
     use super::*;
 
     const GREEDY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
@@ -279,7 +292,7 @@ mod tests {
     }
 
     fn is_lost(lost: &mut Lost) -> bool {
-        lost.try_recv() == Err(oneshot::error::TryRecvError::Closed)
+        lost.0.try_recv() == Err(oneshot::error::TryRecvError::Closed)
     }
 
     #[test]
@@ -364,6 +377,23 @@ mod tests {
         let mut all: Vec<_> =
             (0..20_u8).map(|last| places.take(IpAddr::from([10, 0, 1, last]), true).unwrap()).collect();
         assert!(all[14..].iter_mut().all(|(_, lost)| !is_lost(lost)));
+    }
+
+    #[tokio::test]
+    async fn who_sends_without_pause_goes_when_it_loses_its_place() {
+        let places = places();
+        let (_place, lost) = places.take(GREEDY, true).unwrap();
+        let mut reads = 0;
+        let served = async {
+            let _other = places.take(MODEST, false).unwrap();
+            while reads < 10_000 {
+                // As a socket does that always has something.
+                consume_budget().await;
+                reads += 1;
+            }
+        };
+        assert_eq!(unless_lost(lost, served).await, None);
+        assert!(reads < 1000, "it was read from {reads} times");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
 use ferrymq_admin_api::AdminPort;
-use ferrymq_core::{Lost, MostPlaces, Places};
+use ferrymq_core::{MostPlaces, Places, unless_lost};
 use ferrymq_tls::{ClusterSide, Reloaded};
 use hyper::server::conn::http1;
 use hyper_util::{
@@ -91,7 +91,9 @@ async fn accept(
                                     Some(tls) => secured(stream, &tls, app, stopping).await,
                                 }
                             };
-                            unless_lost(lost, served).await;
+                            if unless_lost(lost, served).await.is_none() {
+                                tracing::debug!("an HTTP connection was closed: another one needs its place");
+                            }
                             drop(place);
                         });
                     }
@@ -109,15 +111,6 @@ async fn accept(
     let finished = async { while tasks.join_next().await.is_some() {} };
     if timeout(STOP_LIMIT, finished).await.is_err() {
         tracing::warn!("HTTP requests were still under way when the node stopped; they were cut off");
-    }
-}
-
-/// Serves a connection until another one takes its place.
-async fn unless_lost(lost: Lost, served: impl Future<Output = ()>) {
-    tokio::select! {
-        biased;
-        () = served => {}
-        _ = lost => tracing::debug!("an HTTP connection was closed: another one needs its place"),
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use ferrymq_admin_api::listen;
-use ferrymq_core::{MostPlaces, Places};
+use ferrymq_core::{MostPlaces, Places, unless_lost};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -94,11 +94,8 @@ async fn accept(listener: TcpListener, answer: impl Fn(&str) -> Answer + Clone +
         let Ok((place, lost)) = places.take(address.ip(), true) else { continue };
         let answer = answer.clone();
         tokio::spawn(async move {
-            tokio::select! {
-                // Who asks and does not wait for the answer has none.
-                _ = timeout(Duration::from_secs(2), say(socket, answer)) => {}
-                _ = lost => {}
-            }
+            // Who asks and does not wait for the answer has none.
+            let _ = unless_lost(lost, timeout(Duration::from_secs(2), say(socket, answer))).await;
             drop(place);
         });
     }

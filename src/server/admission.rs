@@ -4,7 +4,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use ferrymq_core::{
     Broker, EventSender, Identity, Login, LoginRefused, Lost, MostPlaces, NoPlace, Place, Places, Refusal,
-    VirtualHostName,
+    VirtualHostName, unless_lost,
 };
 use tokio::{
     net::TcpStream,
@@ -93,14 +93,11 @@ impl Admission {
     /// Serves a client until it is done, or until another one needs its place.
     pub(crate) async fn serve(&self, lost: Option<Lost>, served: impl Future<Output = ()>) {
         let Some(lost) = lost else { return served.await };
-        tokio::select! {
-            biased;
-            // First: a client that sends without pause uses up the task's turn, after which nothing else is seen to be ready.
-            _ = lost => self.complaints.tell(
+        if unless_lost(lost, served).await.is_none() {
+            self.complaints.tell(
                 "connections that did not log in were closed, as others needed their places; see who opens them, and let a \
-                 NetworkPolicy keep strangers out"
-            ),
-            () = served => {}
+                 NetworkPolicy keep strangers out",
+            );
         }
     }
 }
@@ -161,25 +158,7 @@ impl<B: Broker> Broker for Door<B> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{sync::oneshot, task::coop::consume_budget};
-
     use super::*;
-
-    #[tokio::test]
-    async fn who_sends_without_pause_goes_when_it_loses_its_place() {
-        let (stays, lost) = oneshot::channel();
-        let mut reads = 0;
-        let served = async {
-            drop(stays);
-            while reads < 10_000 {
-                // As a socket does that always has something.
-                consume_budget().await;
-                reads += 1;
-            }
-        };
-        Admission::new(PLACES, Descriptors::raise()).serve(Some(lost), served).await;
-        assert!(reads < 1000, "it was read from {reads} times");
-    }
 
     #[test]
     fn strangers_in_the_middle_of_a_tls_handshake_have_a_small_part_of_the_memory() {

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream, resolve};
-use ferrymq_core::{MostPlaces, Places};
+use ferrymq_core::{MostPlaces, Places, unless_lost};
 use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
 use tokio::{
     io::{AsyncRead, AsyncWrite, split},
@@ -105,11 +105,9 @@ async fn accept_all(
                     };
                     let (side, complaints, sender) = (side.clone(), complaints.clone(), sender.clone());
                     handshakes.spawn(async move {
-                        let accepted = tokio::select! {
-                            biased;
-                            accepted = accept(socket, &side) => accepted,
-                            _ = lost => Err(io::Error::other("another one needed its place").into()),
-                        };
+                        let accepted = unless_lost(lost, accept(socket, &side))
+                            .await
+                            .unwrap_or_else(|| Err(io::Error::other("another one needed its place").into()));
                         drop(place);
                         match accepted {
                             // Nobody takes it while the journal is opened, and the other side dials again and again.
