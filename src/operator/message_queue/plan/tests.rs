@@ -13,6 +13,7 @@ use crate::{
     objects::{Kind, Object},
 };
 
+mod all_stopped;
 mod restores;
 mod set_aside;
 mod taken_names;

@@ -3,12 +3,12 @@
 use super::*;
 use crate::message_queue::machines::OnLostMachine;
 
-fn no_image() -> Value {
+pub(super) fn no_image() -> Value {
     json!({"containerStatuses": [{"name": "broker", "image": "ferrymq:typo", "imageID": "", "ready": false,
         "restartCount": 0, "state": {"waiting": {"reason": "ImagePullBackOff", "message": ""}}}]})
 }
 
-fn image_of_set(observed: &Observed) -> Option<&str> {
+pub(super) fn image_of_set(observed: &Observed) -> Option<&str> {
     recipe::image(&observed.stateful_set.as_ref()?.spec.as_ref()?.template)
 }
 
@@ -20,7 +20,7 @@ fn serving() -> Observed {
 }
 
 /// The StatefulSet has what this spec asks for, and no pod has.
-fn just_asked_for(spec: &str) -> Observed {
+pub(super) fn just_asked_for(spec: &str) -> Observed {
     let mut observed = serving();
     carry_out(spec, &next_of(spec, &observed, "ferrymq:1"), &mut observed);
     observed
@@ -79,44 +79,6 @@ fn what_kubernetes_makes_anew_while_one_broker_tries_something_is_what_ran_befor
         }
         assert_eq!(next_of(spec, &observed, brought).restart, Restart::Replace(2));
     }
-}
-
-#[test]
-fn brokers_that_were_all_stopped_while_one_tried_something_come_back_as_they_were() {
-    let reconcile = |replicas: u32, observed: &mut Observed| {
-        let spec = format!("{{replicas: {replicas}, storage: {{size: 1Gi}}, image: 'ferrymq:typo'}}");
-        let plan = next_of(&spec, observed, "ferrymq:1");
-        carry_out(&spec, &plan, observed);
-        plan.restart
-    };
-    let mut observed = just_asked_for("{storage: {size: 1Gi}, image: 'ferrymq:typo'}");
-    with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
-    reconcile(3, &mut observed);
-    reconcile(0, &mut observed);
-    assert_eq!(observed.replicas(), 0);
-    // Who tried it goes first.
-    observed.pods.remove(&2);
-    reconcile(0, &mut observed);
-    observed.pods.clear();
-    observed.brokers.clear();
-    observed.view = None;
-    for replicas in [0, 3, 3] {
-        reconcile(replicas, &mut observed);
-        assert_eq!((observed.replicas(), image_of_set(&observed)), (replicas, Some("ferrymq:1")));
-    }
-
-    let claim_goes = Some("pvc data-orders-0 is being deleted".to_owned());
-    let mut waits = Observed { pod_refusal: claim_goes, ..observed.clone() };
-    reconcile(3, &mut waits);
-    assert_eq!(image_of_set(&waits), Some("ferrymq:1"), "that passes by itself");
-
-    let mut refused = Observed { pod_refusal: Some(DENIED.to_owned()), ..observed.clone() };
-    reconcile(3, &mut refused);
-    assert_eq!(image_of_set(&refused), Some("ferrymq:typo"), "as they were, they never come");
-
-    with_pods(&mut observed, ["old", "old", "old"], None);
-    assert_eq!(reconcile(3, &mut observed), Restart::Ask(2));
-    assert_eq!(image_of_set(&observed), Some("ferrymq:typo"), "one tries it again");
 }
 
 #[test]
@@ -225,7 +187,7 @@ fn who_is_replaced_gets_what_is_new_though_one_whose_volume_is_lost_has_it_alrea
 
 const UNSIGNED: &str = "{storage: {size: 1Gi}, image: 'ferrymq:unsigned'}";
 
-const DENIED: &str = "Create Pod orders-2 in StatefulSet orders failed error: denied";
+pub(super) const DENIED: &str = "Create Pod orders-2 in StatefulSet orders failed error: denied";
 
 /// A reconcile of `UNSIGNED` at this time of day, while orders-2 is refused so, or serves as it did.
 fn unsigned_at(time: &str, refusal: Option<&str>, observed: &mut Observed) -> Restart {
