@@ -134,11 +134,14 @@ pub(crate) fn next(
     Some(Trial { served, tried, refused })
 }
 
-/// Whether `replicas` is 0, or the pods have yet to come back from that. The one that tried something has gone with the others,
-/// and all would get it at once. Not where they are refused as they were: what is new may be the only way back.
+/// Whether `replicas` is 0, or the pods have yet to come back from that or from being deleted. The one that tried something has
+/// gone with the others, and they would get it at once. Not where they are refused as they were: what is new may be the only way
+/// back.
 fn are_all_made_anew(observed: &Observed, is_given: bool) -> bool {
-    let none_serves = !observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
-    let come_back = none_serves && is_one_made_anew(observed) && why_refused(observed).is_none();
+    // One that stops may still say that it serves; and with its help, so may one that is back already.
+    let none_serves = !observed.pods.keys().any(|it| serves_clients(observed, *it) && !is_going(observed, *it));
+    let anew = made_anew(observed).count();
+    let come_back = (anew > 1 || (anew == 1 && none_serves)) && why_refused(observed).is_none();
     observed.replicas() == 0 || (come_back && !is_given)
 }
 
@@ -154,9 +157,17 @@ pub(super) fn is_under_way(observed: &Observed) -> bool {
 
 /// Whether a pod stops or is missing, and is about to be made of what the StatefulSet has.
 pub(super) fn is_one_made_anew(observed: &Observed) -> bool {
-    (0..observed.replicas())
-        .filter(|ordinal| !machines::is_away(observed, *ordinal))
-        .any(|ordinal| observed.pods.get(&ordinal).is_none_or(|pod| pod.metadata.deletion_timestamp.is_some()))
+    made_anew(observed).next().is_some()
+}
+
+/// The brokers whose pods are about to be made of what the StatefulSet has.
+fn made_anew(observed: &Observed) -> impl Iterator<Item = u32> {
+    (0..observed.replicas()).filter(move |it| !machines::is_away(observed, *it) && is_going(observed, *it))
+}
+
+/// Whether a pod stops or is missing.
+fn is_going(observed: &Observed, ordinal: u32) -> bool {
+    observed.pods.get(&ordinal).is_none_or(|pod| pod.metadata.deletion_timestamp.is_some())
 }
 
 /// The revision of pods that are made of this, and whether it is being tried; none where Kubernetes has yet to say it.

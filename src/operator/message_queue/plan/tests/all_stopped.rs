@@ -29,6 +29,36 @@ fn brokers_that_were_all_stopped_while_one_tried_something_come_back_as_they_wer
         assert_eq!((observed.replicas(), image_of_set(&observed)), (replicas, Some("ferrymq:1")));
     }
 
+    // Or they are asked for again while some still stop, and say that they serve.
+    let stopping = |stop: &[u32], start: &[u32]| {
+        let mut observed = observed.clone();
+        with_pods(&mut observed, ["old", "old", "old"], None);
+        for ordinal in stop {
+            let since = serde_json::from_value(json!("2026-11-22T11:59:59Z")).unwrap();
+            observed.pods.get_mut(ordinal).unwrap().metadata.deletion_timestamp = since;
+        }
+        for ordinal in start {
+            observed.brokers.remove(ordinal);
+            observed.pods.get_mut(ordinal).unwrap().status = None;
+        }
+        observed
+    };
+    for (mut observed, image, why) in [
+        (stopping(&[0, 1], &[2]), "ferrymq:1", "two get it at once"),
+        (stopping(&[0, 1], &[]), "ferrymq:1", "two get it at once, as the third is back"),
+        (stopping(&[1], &[0, 2]), "ferrymq:1", "the last one gets it before another serves"),
+        (stopping(&[1], &[]), "ferrymq:typo", "one may try it while the others serve"),
+    ] {
+        reconcile(3, &mut observed);
+        assert_eq!(image_of_set(&observed), Some(image), "{why}");
+    }
+
+    let (mended, mut put_right) = ("{storage: {size: 1Gi}, image: 'ferrymq:2'}", stopping(&[0, 1], &[2]));
+    for _ in 0..2 {
+        carry_out(mended, &next_of(mended, &put_right, "ferrymq:1"), &mut put_right);
+        assert_eq!(image_of_set(&put_right), Some("ferrymq:2"), "what is put right does not wait for them");
+    }
+
     let claim_goes = Some("pvc data-orders-0 is being deleted".to_owned());
     let mut waits = Observed { pod_refusal: claim_goes, ..observed.clone() };
     reconcile(3, &mut waits);
