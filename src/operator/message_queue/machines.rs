@@ -135,7 +135,9 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     if !absent.is_empty() {
         return wait(format!("it is not given up before {} serves", absent.join(", ")), false);
     }
-    let Some(view) = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some()) else {
+    // An old view may lack this broker, or the shards that need it. One beyond `replicas` gives it where no other one tells.
+    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    let Some(view) = view.filter(|view| view.catalogue_leader.is_some()) else {
         return wait("it is not given up before brokers say how the shards are".to_owned(), false);
     };
     if !view.nodes.iter().any(|node| node.ordinal == ordinal) {
@@ -205,10 +207,11 @@ pub(crate) struct OnLostMachine {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::Phase;
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::{cluster, rolling, shard, view};
+    use crate::fixture::{cluster, node, rolling, shard, view};
 
     fn machine(ready: &str, taints: serde_json::Value) -> MachineState {
         let node = json!({"metadata": {"name": "m"}, "spec": {"taints": taints},
@@ -314,6 +317,20 @@ mod tests {
         let mut observed = lost(&[1, 2, 3], &[1, 2]);
         observed.view = None;
         assert!(matches!(lost_volume(&three(), &observed, late), Some(LostVolume::Wait { .. })));
+    }
+
+    #[test]
+    fn no_volume_is_given_up_by_the_view_of_a_broker_that_does_not_serve() {
+        let late = time("2026-11-22T13:00:00Z");
+        for is_listed in [false, true] {
+            let mut observed = lost(&[1, 2, 3], &[1, 2]);
+            observed.view.as_mut().unwrap().nodes.retain(|node| is_listed || node.ordinal != 2);
+            observed.brokers.insert(3, Ok(node(3, Phase::Starting, Some("c"))));
+            observed.teller = Some(3);
+            assert!(matches!(lost_volume(&three(), &observed, late), Some(LostVolume::Wait { stalls: false, .. })));
+            observed.teller = Some(0);
+            assert_eq!(lost_volume(&three(), &observed, late), Some(LostVolume::GiveUp(2)));
+        }
     }
 
     #[test]
