@@ -147,9 +147,10 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 
 /// Brokers whose volumes are larger than they should be, as more was asked for and is there. One that was only asked to grow
 /// is what it was; and one that was made larger than was asked for (clouds make whole GiB, and a disk is as large as it is) would
-/// be followed by another such.
+/// be followed by another such. Nor is one replaced for the rest of a MiB, which it has where it grew by itself to a limit like `100G`.
 pub(crate) fn too_large(wanted: &Size, observed: &Observed) -> Vec<u32> {
-    let is_more = |size: u64| size > wanted.bytes;
+    let most = Size::of(wanted.bytes).bytes;
+    let is_more = |size: u64| size > most;
     let is_large = |claim| requested(claim).is_some_and(is_more) && capacity(claim).is_none_or(is_more);
     let large = observed.claims.iter().filter(|(_, claim)| is_large(claim));
     large.map(|(ordinal, _)| *ordinal).collect()
@@ -305,6 +306,21 @@ mod tests {
         with_disk(&mut at_the_limit, 0, 1900, 2000);
         assert_eq!(wanted(&cluster, &at_the_limit).text, "2Gi");
         assert!(fills(&cluster, &at_the_limit).unwrap().contains("raise storage.autoGrow.limit"));
+    }
+
+    #[test]
+    fn volumes_that_grew_to_their_limit_are_not_replaced_when_that_becomes_their_size() {
+        let mut full = observed([("80G", "80G"); 3]);
+        with_disk(&mut full, 0, 70_000, 75_000);
+        let limit = wanted(&cluster("{storage: {size: 80G, autoGrow: {limit: 100G}}}"), &full).text;
+        let grown = observed([(limit.as_str(), "94Gi"); 3]);
+        let changes = |storage: &str| {
+            let size = wanted(&cluster(&format!("{{storage: {{{storage}}}}}")), &grown);
+            [too_small(&size, &grown).len(), too_large(&size, &grown).len()]
+        };
+        assert_eq!(changes("size: 100G"), [0, 0]);
+        assert_eq!(changes("size: 100G, autoGrow: {limit: 100G}"), [0, 0]);
+        assert_eq!(changes("size: 95367Mi"), [0, 3]);
     }
 
     #[test]
