@@ -17,6 +17,7 @@ pub(crate) mod endpoints;
 mod event_reads;
 mod eviction;
 pub(crate) mod forming;
+mod growth;
 mod machine_reads;
 pub(crate) mod machines;
 mod majority;

@@ -13,6 +13,7 @@ use crate::{
         dereference::Observed,
         endpoints,
         forming::{self, Forming},
+        growth,
         plan::Plan,
         restart,
         scale::{self, Step},
@@ -55,11 +56,11 @@ pub(crate) fn judge(
     let replication = replication(observed);
     let scale = scale(cluster, observed, plan, done);
     let update = update(cluster, plan, done, formation);
-    let storage = storage(cluster, plan, done, observed, &of_claims);
+    let storage = with_filling(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
-    let stalled = stalled(plan, done, &troubles, &ready, &update);
+    let stalled = stalled(plan, done, &troubles, &ready, &update, &storage);
     let object_going = trouble::of_objects(observed);
     let reconciling = reconciling(cluster, done, &ready, &stalled, [&scale, &storage, &update, &exposed], object_going);
     let mut verdicts = vec![ready, reconciling, stalled, replication, scale, storage, update, certificates, exposed];
@@ -300,11 +301,8 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
     if let Some(why) = &done.growth_refused {
         return verdict(kind, false, Reason::VolumeGrowthRefused, why.clone());
     }
-    let size = volumes::wanted(cluster, observed);
-    let small = [volumes::too_small(&size, observed), volumes::growing(&size, observed)].concat();
-    if !small.is_empty() {
-        let names: Vec<String> = small.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
-        return verdict(kind, false, Reason::VolumesGrowing, format!("{} grow to {}", names.join(", "), size.text));
+    if let Some(growth) = growth::trouble(cluster, observed, Timestamp::now()) {
+        return verdict(kind, false, growth.reason, growth.message);
     }
     if let Some(going_on) = shrink::progress(cluster, observed) {
         return match &plan.scale.step {
@@ -316,6 +314,14 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
         return verdict(kind, false, Reason::VolumeFills, fills);
     }
     verdict(kind, true, Reason::VolumesBound, format!("all {bound} volumes are bound"))
+}
+
+/// Whatever else is said of volumes, it does not hide that one fills. That comes first, as the rest may end with a command.
+fn with_filling(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
+    match volumes::how_full(cluster, observed).filter(|_| storage.reason != Reason::VolumeFills) {
+        Some(full) => Verdict { message: format!("{full}; besides, {}", storage.message), ..storage },
+        None => storage,
+    }
 }
 
 fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&FormationRecord>) -> Verdict {
@@ -404,7 +410,14 @@ fn certificates(plan: &Plan) -> Verdict {
     verdict(ConditionType::CertificatesValid, judged.valid, judged.reason, judged.message.clone())
 }
 
-fn stalled(plan: &Plan, done: &Done, troubles: &[Trouble], ready: &Verdict, update: &Verdict) -> Verdict {
+fn stalled(
+    plan: &Plan,
+    done: &Done,
+    troubles: &[Trouble],
+    ready: &Verdict,
+    update: &Verdict,
+    storage: &Verdict,
+) -> Verdict {
     let kind = ConditionType::Stalled;
     if matches!(plan.forming, Forming::DataLost(_) | Forming::Foreign(_)) || ready.reason == Reason::MostVolumesLost {
         return verdict(kind, true, ready.reason, ready.message.clone());
@@ -430,6 +443,9 @@ fn stalled(plan: &Plan, done: &Done, troubles: &[Trouble], ready: &Verdict, upda
     let judged = &plan.certificates.judged;
     if judged.stalls {
         return verdict(kind, true, judged.reason, judged.message.clone());
+    }
+    if storage.reason == Reason::VolumeGrowthRefused {
+        return verdict(kind, true, storage.reason, storage.message.clone());
     }
     verdict(kind, false, Reason::NothingInTheWay, "nothing is in the way")
 }

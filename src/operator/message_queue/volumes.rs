@@ -120,19 +120,22 @@ pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
             disk.capacity_bytes >> 20
         ));
     }
+    let advice = match cluster.storage.grow_limit {
+        Some(_) => "raise storage.autoGrow.limit",
+        None => "raise storage.size, or let volumes grow by themselves with storage.autoGrow",
+    };
+    how_full(cluster, observed).map(|full| format!("{full}: {advice}, or see what is not consumed"))
+}
+
+/// Brokers whose disks are nearly full, as a sentence without advice.
+pub(super) fn how_full(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let full: Vec<String> = filling(observed)
         .map(|(ordinal, DiskUse { used_bytes, capacity_bytes })| {
             let percent = used_bytes.saturating_mul(100) / capacity_bytes.max(1);
             format!("the volume of {} is {percent} % full", names::pod(&cluster.name, ordinal))
         })
         .collect();
-    let advice = match cluster.storage.grow_limit {
-        Some(_) => "raise storage.autoGrow.limit",
-        None => "raise storage.size, or let volumes grow by themselves with storage.autoGrow",
-    };
-    (!full.is_empty()).then(|| {
-        format!("{}; when it is full publishers are held back: {advice}, or see what is not consumed", full.join(", "))
-    })
+    (!full.is_empty()).then(|| format!("{}; when it is full publishers are held back", full.join(", ")))
 }
 
 /// Brokers whose claims ask for less than they should. One that is not bound is told when it is: until then Kubernetes refuses

@@ -1,0 +1,173 @@
+//! What there is to say of volumes that are to be bigger. The API server takes a larger claim without asking the storage, which
+//! may never carry that out: only the claim's status tells. Nothing is done by this, and no broker is restarted for it. Pure.
+
+use ferrymq_api::{Cluster, Reason};
+use k8s_openapi::{
+    api::core::v1::PersistentVolumeClaim,
+    jiff::{SignedDuration, Timestamp},
+};
+
+use crate::{
+    message_queue::{
+        dereference::Observed,
+        trouble::{Trouble, shortened},
+        volumes,
+    },
+    names,
+};
+
+/// How long Kubernetes may try before a person is asked: errors pass, and a file system waits a while in every growth.
+const GROWS_WITHIN: SignedDuration = SignedDuration::from_mins(10);
+
+/// The volume has grown, and its file system has not. That waits for a pod where there is none.
+const PENDING: &str = "FileSystemResizePending";
+
+/// The conditions of a claim that say why it has not grown; the most telling first.
+const HINDRANCES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", PENDING];
+
+/// How it is with the volumes that are not as big as they are to be; nothing where all are.
+pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Trouble> {
+    let size = volumes::wanted(cluster, observed);
+    let growing = volumes::growing(&size, observed);
+    let mut small = volumes::too_small(&size, observed);
+    small.extend(&growing);
+    if small.is_empty() {
+        return None;
+    }
+    let name = |ordinal: &u32| names::claim(&cluster.name, *ordinal);
+    let mut message = format!("{} grow to {}", small.iter().map(name).collect::<Vec<_>>().join(", "), size.text);
+    let hindered = growing.iter().filter_map(|ordinal| {
+        Some((ordinal, hindrance(observed.claims.get(ordinal)?, observed.node(*ordinal).is_some(), now)?))
+    });
+    match hindered.min_by_key(|(_, hindrance)| hindrance.advice.is_none()) {
+        Some((ordinal, Hindrance { said, advice: Some(advice) })) => {
+            let message = format!("{} does not grow to {}, Kubernetes says {said}; {advice}", name(ordinal), size.text);
+            return Some(Trouble { reason: Reason::VolumeGrowthRefused, message, stalls: true });
+        }
+        Some((ordinal, Hindrance { said, advice: None })) => {
+            message = format!("{message}; of {} Kubernetes says {said}", name(ordinal));
+        }
+        None => {}
+    }
+    Some(Trouble { reason: Reason::VolumesGrowing, message, stalls: false })
+}
+
+/// Why a volume has not grown.
+struct Hindrance {
+    /// As Kubernetes says it.
+    said: String,
+    /// What a person is to do; nothing while it may pass by itself.
+    advice: Option<&'static str>,
+}
+
+fn hindrance(claim: &PersistentVolumeClaim, broker_answers: bool, now: Timestamp) -> Option<Hindrance> {
+    // A size in between is no help: no claim is told to ask for less.
+    const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or put storage.size or \
+                           storage.autoGrow.limit back to what the volume has";
+    const RESTART: &str = "its file system may grow only when it is mounted anew: to have the brokers restarted one after \
+                           the other, change an annotation in spec.podTemplate.annotations";
+    let status = claim.status.as_ref()?;
+    let condition = HINDRANCES
+        .iter()
+        .find_map(|kind| status.conditions.iter().flatten().find(|it| it.type_ == *kind && it.status == "True"));
+    let words = condition.and_then(|it| it.message.as_deref()).map(shortened).filter(|words| !words.is_empty());
+    let words = words.map(|words| format!(": {words}")).unwrap_or_default();
+    // Before Kubernetes 1.31 these ended in `Failed`.
+    let state = status.allocated_resource_statuses.as_ref().and_then(|states| states.get("storage"));
+    if let Some(state) = state.filter(|state| state.ends_with("Infeasible") || state.ends_with("Failed")) {
+        return Some(Hindrance { said: format!("{state}{words}"), advice: Some(STORAGE) });
+    }
+    let condition = condition?;
+    let lasts = condition.last_transition_time.as_ref().is_some_and(|since| now.duration_since(since.0) > GROWS_WITHIN);
+    let advice = if condition.type_ == PENDING { broker_answers.then_some(RESTART) } else { Some(STORAGE) };
+    Some(Hindrance { said: format!("{}{words}", condition.type_), advice: advice.filter(|_| lasts) })
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_admin_api::DiskUse;
+    use ferrymq_api::ConditionType;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{
+        fixture::{cluster, plan, rolling},
+        message_queue::{act::Done, forming::Forming, plan::Plan, verdict},
+    };
+
+    const SPEC: &str = "{replicas: 3, storage: {size: 2Gi}}";
+
+    const EARLY: &str = "2020-01-01T12:10:00Z";
+
+    const LATE: &str = "2020-01-01T12:10:01Z";
+
+    /// The claim of broker 1 asks for 2Gi and has 1Gi, and says this besides.
+    fn growing(mut status: Value) -> Observed {
+        status["phase"] = json!("Bound");
+        status["capacity"] = json!({"storage": "1Gi"});
+        let claim = json!({"metadata": {"name": "data-orders-1"},
+            "spec": {"resources": {"requests": {"storage": "2Gi"}}}, "status": status});
+        let mut observed = rolling(["new", "new", "new"]);
+        observed.claims.insert(1, serde_json::from_value(claim).unwrap());
+        observed
+    }
+
+    fn with_condition(kind: &str) -> Observed {
+        growing(json!({"conditions": [{"type": kind, "status": "True", "message": "so it is.",
+            "lastTransitionTime": "2020-01-01T12:00:00Z"}]}))
+    }
+
+    fn told(observed: &Observed, now: &str) -> Trouble {
+        trouble(&cluster(SPEC), observed, now.parse().unwrap()).unwrap()
+    }
+
+    fn says(observed: &Observed, kind: ConditionType) -> (Reason, String) {
+        let cluster = cluster(SPEC);
+        let plan = Plan { forming: Forming::Done, ..plan(&cluster) };
+        let verdicts = verdict::judge(&cluster, observed, &plan, &Done::default(), None);
+        verdicts.into_iter().find(|it| it.kind == kind).map(|it| (it.reason, it.message)).unwrap()
+    }
+
+    #[test]
+    fn what_keeps_a_volume_from_growing_is_told_at_once_and_asks_for_a_person_where_it_lasts() {
+        for kind in HINDRANCES {
+            let observed = with_condition(kind);
+            for (now, reason) in [(EARLY, Reason::VolumesGrowing), (LATE, Reason::VolumeGrowthRefused)] {
+                let trouble = told(&observed, now);
+                assert_eq!(trouble.reason, reason, "{kind}");
+                assert!(trouble.message.contains(&format!("Kubernetes says {kind}: so it is")), "{trouble:?}");
+            }
+        }
+        assert_eq!(told(&with_condition("Resizing"), LATE).message, "data-orders-1 grow to 2Gi");
+    }
+
+    #[test]
+    fn a_file_system_that_waits_for_its_broker_asks_for_nobody() {
+        let mut observed = with_condition(PENDING);
+        observed.brokers.remove(&1);
+        assert_eq!(told(&observed, LATE).reason, Reason::VolumesGrowing);
+    }
+
+    #[test]
+    fn a_growth_that_cannot_be_stalls_and_the_cluster_stays_ready() {
+        let observed = growing(json!({"allocatedResourceStatuses": {"storage": "ControllerResizeInfeasible"}}));
+        let (reason, message) = says(&observed, ConditionType::Stalled);
+        assert_eq!(reason, Reason::VolumeGrowthRefused);
+        assert!(message.contains("ControllerResizeInfeasible"), "{message}");
+        assert_eq!(says(&observed, ConditionType::Ready).0, Reason::AllServing);
+    }
+
+    #[test]
+    fn a_growth_does_not_hide_that_a_volume_fills() {
+        for (mut observed, reason) in [
+            (growing(json!({})), Reason::VolumesGrowing),
+            (with_condition("ControllerResizeError"), Reason::VolumeGrowthRefused),
+        ] {
+            let node = observed.brokers.get_mut(&1).unwrap().as_mut().unwrap();
+            node.disk = Some(DiskUse { used_bytes: 950 << 20, capacity_bytes: 1000 << 20 });
+            let (said, message) = says(&observed, ConditionType::StorageReady);
+            assert_eq!(said, reason);
+            assert!(message.starts_with("the volume of orders-1 is 95 % full"), "{message}");
+        }
+    }
+}
