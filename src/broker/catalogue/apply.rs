@@ -80,6 +80,7 @@ impl Catalogue {
             Command::RestoreWithout { away, anew } => self.restore_without(&away, &anew),
             Command::RaiseLevel { to } => {
                 self.level = self.level.max(to);
+                self.keep_spread();
                 Answer::Done
             }
             Command::GoOnWith { cluster_id, nodes } => self.go_on_with(cluster_id, &nodes),

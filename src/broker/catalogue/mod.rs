@@ -52,6 +52,7 @@ pub(crate) use declared::Declared;
 pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub(crate) use machine::CatalogueMachine;
 pub(crate) use offsets::LEVEL_OF_SKIPPING;
+pub(crate) use placement::LEVEL_OF_SPREADING;
 pub(crate) use records::{
     BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, ShardRecord, TopicBindingSpec, TopicQueueSpec,
     TopicSpec, UserRecord,

@@ -11,6 +11,9 @@ use super::{
     records::{NodeRecord, ShardRecord},
 };
 
+/// The level from which on shards go into as many zones as there are whenever the nodes change, and not only with a node's zone.
+pub(crate) const LEVEL_OF_SPREADING: u32 = 6;
+
 /// Shards made for each number of mirrors that is in use.
 const SHARDS_IN_POOL: usize = 12;
 /// The number of no node.
@@ -125,6 +128,8 @@ impl Catalogue {
                     self.draining.insert(id);
                 }
                 self.give_up(old);
+                // It may be in another zone.
+                self.keep_spread();
             }
         }
         Answer::Node { id }
@@ -138,10 +143,7 @@ impl Catalogue {
             return Answer::Done;
         };
         record.zone = Some(zone);
-        // Each step puts a shard into more zones, so there is an end.
-        while let Some((shard, from, to)) = self.replica_to_spread() {
-            self.move_replica(shard, from, to);
-        }
+        self.spread_over_zones();
         self.rebalance();
         Answer::Done
     }
@@ -295,8 +297,11 @@ impl Catalogue {
     }
 
     /// Moves replicas and leaders until every node has about as many as every other. No shard is spread over fewer zones by
-    /// that.
+    /// that; from [`LEVEL_OF_SPREADING`] on, each is in as many as there are.
     pub(super) fn rebalance(&mut self) {
+        if self.is_to_spread() {
+            self.spread_over_zones();
+        }
         // Each step makes the loads more even, so there is an end.
         while let Some((shard, from, to)) = self.replica_to_move() {
             self.move_replica(shard, from, to);
@@ -305,6 +310,32 @@ impl Catalogue {
             if let Some(shard) = self.records.shards.get_mut(&shard) {
                 shard.preferred = to;
             }
+        }
+    }
+
+    /// Whether a shard is in fewer zones than it could be. Not while a node's zone is unknown, as when it has just come in: it
+    /// would count as a zone of its own, and get every such shard. Zones are only counted: every node asks several times a second.
+    pub(crate) fn could_be_spread(&self) -> bool {
+        let there_are = self.zones(&self.homes().collect());
+        let lacks_one = |shard: &ShardRecord| self.zones(&shard.placed_on) < shard.placed_on.len().min(there_are);
+        self.homes().all(|node| self.zone(node).is_some()) && self.records.shards.values().any(lacks_one)
+    }
+
+    fn is_to_spread(&self) -> bool {
+        self.level >= LEVEL_OF_SPREADING && self.could_be_spread()
+    }
+
+    /// Rebalances only where that puts shards into more zones.
+    pub(super) fn keep_spread(&mut self) {
+        if self.is_to_spread() {
+            self.rebalance();
+        }
+    }
+
+    fn spread_over_zones(&mut self) {
+        // Each step puts a shard into more zones, so there is an end.
+        while let Some((shard, from, to)) = self.replica_to_spread() {
+            self.move_replica(shard, from, to);
         }
     }
 
@@ -376,6 +407,11 @@ mod tests {
         catalogue.apply(Command::SetDraining { ordinal, draining })
     }
 
+    /// In how many zones shards are.
+    fn spread(catalogue: &Catalogue) -> BTreeSet<usize> {
+        catalogue.records.shards.values().map(|shard| catalogue.zones(&shard.placed_on)).collect()
+    }
+
     fn assert_even(catalogue: &Catalogue) {
         for counts in [catalogue.loads(), catalogue.leads()] {
             let (least, most) = (counts.values().min().unwrap(), counts.values().max().unwrap());
@@ -437,6 +473,7 @@ mod tests {
     fn a_shard_stays_in_as_many_zones_as_there_are() {
         let zones = [Some("a"), Some("a"), Some("b"), Some("b"), Some("c")];
         let mut catalogue = of(&zones, 3);
+        catalogue.apply(Command::RaiseLevel { to: LEVEL_OF_SPREADING });
         drain(&mut catalogue, 2, true);
         for shard in catalogue.records.shards.values() {
             assert_eq!(catalogue.zones(&shard.placed_on), 3, "{shard:?}");
@@ -446,15 +483,36 @@ mod tests {
         for shard in catalogue.records.shards.values() {
             assert_eq!(catalogue.zones(&shard.placed_on), 2, "{shard:?}");
         }
+        drain(&mut catalogue, 4, false);
+        assert_eq!(spread(&catalogue), BTreeSet::from([3]));
+    }
+
+    #[test]
+    fn shards_that_were_left_in_too_few_zones_are_spread_with_the_level_for_that_and_not_before() {
+        let mut catalogue = of(&["a", "b", "a", "b", "c"].map(Some), 3);
+        catalogue.apply(Command::RaiseLevel { to: LEVEL_OF_SPREADING - 1 });
+        drain(&mut catalogue, 4, true);
+        drain(&mut catalogue, 4, false);
+        assert!(spread(&catalogue).contains(&2), "as earlier versions have it");
+        catalogue.apply(Command::RaiseLevel { to: LEVEL_OF_SPREADING });
+        assert_eq!(spread(&catalogue), BTreeSet::from([3]));
+        assert_eq!(catalogue.loads(), BTreeMap::from([(1, 6), (2, 6), (3, 6), (4, 6), (5, 12)]));
+    }
+
+    #[test]
+    fn shards_go_to_a_new_zone_that_a_node_comes_in_with() {
+        // In the place of another one, and besides the others.
+        for ordinal in [3, 4] {
+            let mut catalogue = of(&["a", "b", "a", "b"].map(Some), 3);
+            catalogue.apply(Command::RaiseLevel { to: LEVEL_OF_SPREADING });
+            catalogue.apply(Command::AddNode(NodeRecord { uuid: "new".into(), ..node(ordinal, Some("c")) }));
+            assert_eq!(spread(&catalogue), BTreeSet::from([3]), "broker {ordinal}");
+        }
     }
 
     #[test]
     fn shards_are_spread_by_where_nodes_are_now() {
         let mut catalogue = of(&[Some("a"), Some("a"), Some("b"), Some("c")], 3);
-        let spread = |catalogue: &Catalogue| {
-            let shards = catalogue.records.shards.values();
-            shards.map(|shard| catalogue.zones(&shard.placed_on)).collect::<BTreeSet<_>>()
-        };
         assert_eq!(spread(&catalogue), BTreeSet::from([3]));
         let mut set = |ordinal, zone: &str| {
             let answer = catalogue.apply(Command::SetZone { ordinal, zone: zone.into() });

@@ -7,6 +7,7 @@
 //! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
 //! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
 //! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
+//! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
@@ -26,13 +27,16 @@ use tokio::time::timeout;
 
 use super::{Inner, requests::ATTEMPT};
 use crate::{
-    catalogue::{Catalogue, CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING},
+    catalogue::{
+        Catalogue, CatalogueMachine, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING,
+        LEVEL_OF_SPREADING,
+    },
     link::Hello,
     refusal::unavailable,
 };
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 5;
+pub const LATEST_LEVEL: u32 = 6;
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
@@ -58,6 +62,7 @@ impl Reached {
         match level {
             LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING => Self::ByCommand,
             LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
+            LEVEL_OF_SPREADING => Self::Where(Catalogue::could_be_spread),
             _ => Self::AtOnce,
         }
     }
@@ -182,6 +187,25 @@ mod tests {
             group.machine().catalogue.wants_renewal = wants_renewal;
             node.raise_level().await;
             assert_eq!(node.level(), level);
+        }
+    }
+
+    #[test]
+    fn the_level_of_spreading_is_due_only_while_a_shard_is_known_to_be_in_too_few_zones() {
+        let in_zone = |(ordinal, zone): (u32, &str)| NodeRecord { zone: Some(zone.into()), ..NodeRecord::at(ordinal) };
+        let nodes = (0..).zip(["a", "b", "a", "b", "c"]).map(in_zone).collect();
+        let mut catalogue = Catalogue::default();
+        for (command, is_due) in [
+            (Command::Form { cluster_id: "c".into(), default_mirrors: 3, nodes, users: Vec::new() }, false),
+            (Command::SetDraining { ordinal: 4, draining: true }, false),
+            // Where it is, is not known yet.
+            (Command::AddNode(NodeRecord::at(5)), false),
+            (Command::SetZone { ordinal: 5, zone: "a".into() }, false),
+            (Command::SetDraining { ordinal: 4, draining: false }, true),
+            (Command::RaiseLevel { to: LEVEL_OF_SPREADING }, false),
+        ] {
+            catalogue.apply(command);
+            assert_eq!(Reached::of(LEVEL_OF_SPREADING).is_due(&catalogue), is_due);
         }
     }
 
