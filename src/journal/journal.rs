@@ -383,6 +383,7 @@ impl Journal {
     }
 
     /// Bytes that records may take, with their heads, before another segment is needed than for those that were appended so far.
+    /// None while these wait for a segment that is not made yet: whatever is appended then waits behind them.
     #[must_use]
     pub fn left_in_segment(&self) -> u64 {
         self.handle.shared.lock().left_in_segment()

@@ -115,8 +115,11 @@ impl State {
         self.durable
     }
 
-    /// Bytes of its segment behind the last record that has a place.
+    /// Bytes of its segment behind the last record that has a place; none while that segment is not made, as it may never be.
     pub(crate) fn left_in_segment(&self) -> u64 {
+        if self.tail.segment > self.durable.segment {
+            return 0;
+        }
         self.tail_capacity.saturating_sub(self.tail.offset)
     }
 

@@ -32,6 +32,21 @@ fn what_a_full_disk_has_no_space_for_waits_and_goes_on_by_itself() {
     assert_eq!(open(&disk.kill()).sequences(), (0..10).collect::<Vec<_>>());
 }
 
+/// Who cleans would count on that room, and wait for it in place of making some.
+#[test]
+fn nothing_is_left_in_a_segment_that_the_disk_has_no_space_for() {
+    let disk = SimulatedDisk::new(1);
+    let journal = open(&disk).journal;
+    disk.set_capacity(Some(2 * SEGMENT_BYTES));
+    put_all(&journal, 0..5);
+    assert!(journal.left_in_segment() > THIRD as u64);
+    let (_, waits) = begin(&journal, vec![record(5, THIRD), record(6, THIRD)]).unwrap();
+    assert_eq!(journal.left_in_segment(), 0);
+    disk.set_capacity(None);
+    waits.recv().unwrap().unwrap();
+    assert!(journal.left_in_segment() > 2 * THIRD as u64);
+}
+
 #[test]
 fn what_waits_for_space_is_refused_when_the_journal_is_closed() {
     let disk = SimulatedDisk::new(1);
