@@ -342,9 +342,7 @@ impl Spares {
         self.begin_behind(segment.number)?;
         // Before its segment: one that is left alone means nothing, and is removed when the journal is opened.
         index::remove(&*self.disk, &self.directory, segment.number)?;
-        if segment.capacity == self.bytes && self.keeps_another() {
-            let path = layout::spare_path(&self.directory, self.number());
-            self.disk.rename(&segment.path, &path)?;
+        if let Some(path) = self.rename_to_spare(&segment)? {
             self.disk.sync_directory(&self.directory)?;
             let mut stock = self.lock();
             stock.ready.push(Spare { path, file: segment.file });
@@ -354,6 +352,19 @@ impl Spares {
             self.disk.sync_directory(&self.directory)?;
         }
         Ok(())
+    }
+
+    /// Gives a dead segment the name of a spare; none where it is not kept, or the disk has no space even for a name.
+    fn rename_to_spare(&self, segment: &SegmentFile) -> io::Result<Option<PathBuf>> {
+        if segment.capacity != self.bytes || !self.keeps_another() {
+            return Ok(None);
+        }
+        let path = layout::spare_path(&self.directory, self.number());
+        match self.disk.rename(&segment.path, &path).map_err(WriteError::from_write) {
+            Ok(()) => Ok(Some(path)),
+            Err(WriteError::StorageFull) => Ok(None),
+            Err(WriteError::Fatal(error)) => Err(error),
+        }
     }
 
     /// Makes a file and allocates its space.
@@ -398,7 +409,7 @@ mod tests {
 
     const BYTES: u64 = 4096;
 
-    /// The system's disk, of which so many bytes are said to be free.
+    /// The system's disk, of which so many bytes are said to be free. Where none is, no file gets another name.
     #[derive(Debug)]
     struct SmallDisk(AtomicU64);
 
@@ -420,6 +431,9 @@ mod tests {
         }
 
         fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+            if self.0.load(Ordering::Relaxed) == 0 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
             SystemDisk.rename(from, to)
         }
 
@@ -489,6 +503,24 @@ mod tests {
             spares.lock().ready.push(Spare { path: directory.path().join("spare"), file });
         }
         assert!(!spares.keeps_another());
+    }
+
+    #[test]
+    fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
+        let directory = TempDir::new().unwrap();
+        let disk = Arc::new(SmallDisk(AtomicU64::new(BYTES)));
+        let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+        let Spare { path, file } = spares.make().unwrap();
+        let seal = Seal::new(1, 0);
+        let dead = SegmentFile { number: 1, path: path.clone(), file, capacity: BYTES, previous_end: 0, seal };
+        disk.0.store(0, Ordering::Relaxed);
+        spares.recycle(vec![dead]);
+        spares.turn(false).unwrap();
+        assert!(!path.exists());
+        assert!(spares.lock().ready.is_empty());
+        disk.0.store(BYTES, Ordering::Relaxed);
+        spares.turn(true).unwrap();
+        assert_eq!(spares.lock().ready.len(), 1, "another one is made of its space");
     }
 
     /// A snapshot may want what is left, which is less than a segment.
