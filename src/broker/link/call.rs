@@ -37,7 +37,8 @@ pub(crate) enum Call {
     /// another leader may have answered that get since. An earlier version names none, which is 0.
     Get { shard: u32, queue: u64, number: u64, again: bool, room: u64, term: u64 },
     /// Remove every message that is ready; of these numbers, from the first to the last, as many as you get to within a second.
-    /// An earlier version names none, and waits for all.
+    /// Where they are all that can be, only say which there are; an earlier version begins to remove them. A still earlier one
+    /// names none, and waits for all.
     Purge { shard: u32, queue: u64, numbers: Option<(u64, u64)> },
     /// What of the shards that you lead?
     Report,

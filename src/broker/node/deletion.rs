@@ -311,10 +311,6 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use bytes::{Bytes, BytesMut};
-    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
-    use ferrymq_queue::{CommandWriter, Request, encode_request};
-    use ferrymq_replication::{Applied, Machine as _};
     use futures::FutureExt as _;
     use tokio::task::JoinHandle;
 
@@ -467,28 +463,6 @@ mod tests {
         assert!(node.outbox(queue.shard).is_idle());
         let counts = node.replica(queue.shard).unwrap().group.machine().count(&[queue.id.get()]);
         assert!(counts.is_some(), "the queue is not left undecided");
-    }
-
-    #[tokio::test]
-    async fn a_leader_that_has_committed_nothing_since_it_was_asked_keeps_no_purge_for_later() {
-        let (node, queue, term) = leader().await;
-        let message = Message {
-            exchange: ExchangeName::default_exchange(),
-            routing_key: RoutingKey::new("q").unwrap(),
-            properties: Properties::default(),
-            body: Bytes::from_static(b"m"),
-        };
-        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
-        commands.enqueue(queue.id, &message);
-        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
-        let replica = node.replica(queue.shard).unwrap();
-        replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
-
-        assert_eq!(node.purge_here(queue.shard, queue.id.get(), None).now_or_never(), None);
-        assert!(node.outbox(queue.shard).is_idle());
-        let counts = replica.group.machine().count(&[queue.id.get()]).unwrap();
-        assert_eq!(counts[0].ready, 1);
-        until_put(&node, queue.shard, node.purge_here(queue.shard, queue.id.get(), None)).await;
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
 //! | `deletion.rs` | the one way in which a queue is deleted |
+//! | `purging.rs` | how a queue is purged, and only once |
 //! | `owned.rs` | the exclusive queues that sessions count on, and the end of a session that has lost one |
 //! | `renewal.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
@@ -87,6 +88,7 @@ mod placement;
 mod ports;
 mod proposing;
 mod publishing;
+mod purging;
 mod reach;
 mod receive;
 mod reconfigure;

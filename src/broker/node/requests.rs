@@ -28,8 +28,6 @@ pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 /// How long an answer with messages is waited for while a narrow link carries it: twice what 16 MiB take at 1 Mbit/s.
 pub(super) const LONGEST_ANSWER: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
-/// How long a purge goes on before whoever asked hears how far it is: well within an attempt.
-const PURGED_FOR: Duration = Duration::from_secs(1);
 /// Bytes of memory that a get takes before it is known what it gets, where there are as many.
 const ROOM_TO_GET: u64 = 64 << 10;
 /// A message of so many bytes is got in any case: whoever holds all memory keeps nobody from it.
@@ -293,61 +291,6 @@ impl Inner {
             }
             Some(Waiter::Settled { queue, messages: held })
         });
-    }
-
-    /// Removes what is ready in a queue now; gives how many messages that were. Its leader is asked for the rest again and again,
-    /// as long as it gets further and this is waited for.
-    pub(crate) async fn purge(&self, queue: &QueuePlace) -> Result<u64, Refusal> {
-        let (mut purged, mut numbers) = (0, Some((0, u64::MAX)));
-        while numbers.is_some() {
-            let call = Call::Purge { shard: queue.shard, queue: queue.id.get(), numbers };
-            let Reply::Purged { messages, left } = self.ask_about(queue, &call).await? else {
-                return Err(unavailable("the queue's leader gave an answer that makes no sense"));
-            };
-            purged += messages;
-            numbers = left;
-        }
-        Ok(purged)
-    }
-
-    /// Removes what is ready in a queue of a shard that this node leads, a part of it after the other. Gives how many messages
-    /// have gone and, where only these numbers are to go, those that it did not get to in time.
-    pub(super) async fn purge_here(
-        &self,
-        shard: u32,
-        queue: u64,
-        numbers: Option<(u64, u64)>,
-    ) -> Option<(u64, Option<(u64, u64)>)> {
-        let replica = self.replica(shard)?;
-        let mut purge = replica.group.machine().purge(queue, numbers)?;
-        let Some(queue) = QueueId::new(queue) else { return Some((0, None)) };
-        if purge.goes_on() {
-            replica.prove_majority().await?;
-        }
-        let (begun, mut messages) = (Instant::now(), 0);
-        while purge.goes_on() {
-            if numbers.is_some() && begun.elapsed() > PURGED_FOR {
-                return Some((messages, Some(purge.left())));
-            }
-            let ready = replica.group.machine().purge_next(queue, &mut purge)?;
-            if ready.is_empty() {
-                // All of these are held.
-                tokio::task::yield_now().await;
-                continue;
-            }
-            let (waiter, told) = done();
-            self.put(shard, Some(waiter), |commands| {
-                #[cfg(feature = "simulation")]
-                if ferrymq_replication::simulation::Flaw::PurgeKeepsCredit.is_set() {
-                    // What is held goes too, and those who hold it are not told.
-                    return commands.purge(queue, ready.last().copied().unwrap_or_default(), &[]);
-                }
-                commands.accept(queue, &ready);
-            });
-            timeout(PATIENCE, told).await.ok()?.ok()?;
-            messages += ready.len() as u64;
-        }
-        Some((messages, None))
     }
 
     /// Takes a message for a get, where this node leads the shard.

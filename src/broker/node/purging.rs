@@ -1,0 +1,131 @@
+//! Purging a queue. A call whose answer is lost is made again, so only one that names the last message to go removes any.
+
+use std::time::Duration;
+
+use ferrymq_core::Refusal;
+use ferrymq_queue::QueueId;
+use tokio::time::{Instant, timeout};
+
+use super::{Inner, PATIENCE, QueuePlace};
+use crate::{
+    link::{Call, Reply},
+    refusal::unavailable,
+    session::done,
+};
+
+/// How long a purge goes on before whoever asked hears how far it is: well within an attempt.
+const PURGED_FOR: Duration = Duration::from_secs(1);
+/// The numbers that the first call of a purge names: it is not known yet which message is the last.
+const OPEN: (u64, u64) = (0, u64::MAX);
+
+impl Inner {
+    /// Removes what is ready in a queue now; gives how many messages that were. Its leader is asked for the rest again and again,
+    /// as long as it gets further and this is waited for.
+    pub(crate) async fn purge(&self, queue: &QueuePlace) -> Result<u64, Refusal> {
+        let (mut purged, mut numbers) = (0, Some(OPEN));
+        while numbers.is_some() {
+            let call = Call::Purge { shard: queue.shard, queue: queue.id.get(), numbers };
+            let Reply::Purged { messages, left } = self.ask_about(queue, &call).await? else {
+                return Err(unavailable("the queue's leader gave an answer that makes no sense"));
+            };
+            purged += messages;
+            numbers = left;
+        }
+        Ok(purged)
+    }
+
+    /// Removes what is ready in a queue of a shard that this node leads, a part of it after the other. Gives how many messages
+    /// have gone and, where only these numbers are to go, those that it did not get to in time. Where the last is open,
+    /// it only gives those that there are.
+    pub(super) async fn purge_here(
+        &self,
+        shard: u32,
+        queue: u64,
+        numbers: Option<(u64, u64)>,
+    ) -> Option<(u64, Option<(u64, u64)>)> {
+        let replica = self.replica(shard)?;
+        let mut purge = replica.group.machine().purge(queue, numbers)?;
+        let Some(queue) = QueueId::new(queue) else { return Some((0, None)) };
+        if purge.goes_on() {
+            replica.prove_majority().await?;
+            // Not before that: a leader that was replaced does not know of the last messages, and they would stay.
+            if numbers == Some(OPEN) {
+                return Some((0, Some(purge.left())));
+            }
+        }
+        let (begun, mut messages) = (Instant::now(), 0);
+        while purge.goes_on() {
+            if numbers.is_some() && begun.elapsed() > PURGED_FOR {
+                return Some((messages, Some(purge.left())));
+            }
+            let ready = replica.group.machine().purge_next(queue, &mut purge)?;
+            if ready.is_empty() {
+                // All of these are held.
+                tokio::task::yield_now().await;
+                continue;
+            }
+            let (waiter, told) = done();
+            self.put(shard, Some(waiter), |commands| {
+                #[cfg(feature = "simulation")]
+                if ferrymq_replication::simulation::Flaw::PurgeKeepsCredit.is_set() {
+                    // What is held goes too, and those who hold it are not told.
+                    return commands.purge(queue, ready.last().copied().unwrap_or_default(), &[]);
+                }
+                commands.accept(queue, &ready);
+            });
+            timeout(PATIENCE, told).await.ok()?.ok()?;
+            messages += ready.len() as u64;
+        }
+        Some((messages, None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::{Bytes, BytesMut};
+    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_queue::{CommandWriter, Request, encode_request};
+    use ferrymq_replication::{Applied, Machine as _};
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::node::fixture::{leader, until_put};
+
+    async fn leader_with_message() -> (Arc<Inner>, QueuePlace) {
+        let (node, queue, term) = leader().await;
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"m"),
+        };
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.enqueue(queue.id, &message);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        let replica = node.replica(queue.shard).unwrap();
+        replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
+        (node, queue)
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_has_committed_nothing_since_it_was_asked_keeps_no_purge_for_later() {
+        let (node, queue) = leader_with_message().await;
+        assert_eq!(node.purge_here(queue.shard, queue.id.get(), None).now_or_never(), None);
+        assert!(node.outbox(queue.shard).is_idle());
+        let counts = node.replica(queue.shard).unwrap().group.machine().count(&[queue.id.get()]).unwrap();
+        assert_eq!(counts[0].ready, 1);
+        until_put(&node, queue.shard, node.purge_here(queue.shard, queue.id.get(), None)).await;
+    }
+
+    #[tokio::test]
+    async fn a_purge_removes_nothing_before_who_asked_knows_its_last_message() {
+        let (node, queue) = leader_with_message().await;
+        let purge = |numbers| node.purge_here(queue.shard, queue.id.get(), Some(numbers));
+        assert_eq!(purge(OPEN).now_or_never(), None, "a leader that was replaced would name too early a one");
+        assert_eq!(purge(OPEN).await, Some((0, Some((1, 1)))));
+        assert!(node.outbox(queue.shard).is_idle());
+        until_put(&node, queue.shard, purge((1, 1))).await;
+    }
+}
