@@ -295,7 +295,8 @@ impl Archive {
     }
 
     /// The names of bases of a shard that nobody finished, and of which no part was written since this time, in milliseconds
-    /// since 1970.
+    /// since 1970. Empty folders go on the way, so that each is looked into once: a removal that broke off leaves one, and so did
+    /// every removal by an earlier build.
     ///
     /// # Errors
     ///
@@ -307,8 +308,10 @@ impl Archive {
         for begun in self.destination.folders(&folder).await? {
             let id = begun.strip_prefix(&folder).and_then(|rest| rest.strip_prefix('/'));
             let Some(id) = id.filter(|id| Base::is_id(id) && !bases.iter().any(|base| base == id)) else { continue };
-            if self.destination.last_written(&begun).await?.is_some_and(|last| last < since) {
-                abandoned.push(id.to_owned());
+            match self.destination.last_written(&begun).await? {
+                Some(last) if last < since => abandoned.push(id.to_owned()),
+                Some(_) => {}
+                None => self.destination.delete_folder(&begun).await?,
             }
         }
         Ok(abandoned)
@@ -360,7 +363,7 @@ impl Archive {
         Ok(self.destination.delete(&name).await?)
     }
 
-    /// Removes a base: first what says that it is one, and then its parts. What somebody else has put among them stays.
+    /// Removes a base: first what says that it is one, then its parts and their folder. What somebody else has put there stays.
     ///
     /// # Errors
     ///
@@ -375,7 +378,7 @@ impl Archive {
                 self.destination.delete(&name).await?;
             }
         }
-        Ok(())
+        Ok(self.destination.delete_folder(&folder).await?)
     }
 
     /// Writes what a backup is, when all that it names is there.

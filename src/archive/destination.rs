@@ -212,6 +212,14 @@ impl Destination {
         }
     }
 
+    /// Deletes a folder of a directory, if it is empty; at a store it goes with its last object. Who writes there makes it anew.
+    pub(crate) async fn delete_folder(&self, folder: &str) -> Result<(), DestinationError> {
+        let Some(directory) = self.directory.clone() else { return Ok(()) };
+        let action = format!("delete {folder}");
+        let delete = self.turns.call(directory.delete_folder(self.path(&action, folder)?));
+        self.within(&action, delete).await?.map_err(|error| self.error(action, &error))
+    }
+
     /// The names of the objects in a folder that come after this one, in no order.
     pub(crate) fn list_after(
         &self,

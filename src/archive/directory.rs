@@ -78,12 +78,18 @@ impl Directory {
         let delete = move || {
             // Only to say which link is in the way.
             self.path_to(&name)?;
-            self.unlink(&name)
+            self.unlink(&name, AtFlags::empty())
         };
         match spawn_blocking(delete).await? {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             deleted => deleted.map_err(failed),
         }
+    }
+
+    /// Deletes a folder if it is empty. One that stays, for whatever reason, must keep nothing else from being removed.
+    pub(crate) async fn delete_folder(self, name: Name) -> Result<()> {
+        let _ = spawn_blocking(move || self.unlink(&name, AtFlags::REMOVEDIR)).await?;
+        Ok(())
     }
 
     /// Syncs the folders on the way to a file, so that a loss of power does not take its name back.
@@ -117,7 +123,7 @@ impl Directory {
     }
 
     /// Each folder is opened from the one before, so that no link is followed, whenever it is made.
-    fn unlink(&self, name: &Name) -> io::Result<()> {
+    fn unlink(&self, name: &Name, how: AtFlags) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let name: &str = name.as_ref();
         let mut parts = name.split('/');
@@ -126,7 +132,7 @@ impl Directory {
         for part in parts {
             folder = openat(&folder, part, flags, Mode::empty())?;
         }
-        Ok(unlinkat(&folder, file, AtFlags::empty())?)
+        Ok(unlinkat(&folder, file, how)?)
     }
 }
 
@@ -322,7 +328,7 @@ mod tests {
     #[test]
     fn nothing_is_deleted_through_a_link_that_is_made_after_the_check() {
         let (root, outside) = linked();
-        Directory::at(root.path()).unwrap().unlink(&Name::from("a/link/data")).unwrap_err();
+        Directory::at(root.path()).unwrap().unlink(&Name::from("a/link/data"), AtFlags::empty()).unwrap_err();
         assert!(outside.path().join("data").exists());
     }
 

@@ -119,6 +119,36 @@ async fn only_what_the_archive_names_is_removed_as_a_base() {
     assert!(!archive.is_going(3, &id).await.unwrap());
 }
 
+#[tokio::test]
+async fn the_folder_of_a_base_goes_with_it() {
+    let directory = TempDir::new().unwrap();
+    let archive = archive_in(directory.path(), None);
+    let id = Base::id(5, 1);
+    let folder = directory.path().join(archive.folder_of(3)).join("base").join(&id);
+    // The second time as by a writer that goes on.
+    for _ in 0..2 {
+        archive.put_base_state(3, &id, 0, Bytes::new()).await.unwrap();
+        archive.note_going(3, &id).await.unwrap();
+        archive.remove_base(3, &id).await.unwrap();
+        assert!(!folder.exists());
+    }
+    archive.remove_base(3, &id).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_empty_folder_that_a_base_has_left_goes_but_none_that_is_written_to() {
+    let directory = TempDir::new().unwrap();
+    let archive = archive_in(directory.path(), None);
+    let bases = directory.path().join(archive.folder_of(3)).join("base");
+    let folders = [Base::id(5, 1), Base::id(6, 1), "mine".to_owned()].map(|name| bases.join(name));
+    for folder in &folders {
+        std::fs::create_dir_all(folder).unwrap();
+    }
+    std::fs::write(folders[1].join("000000#1"), "half").unwrap();
+    assert!(archive.abandoned_bases(3, u64::MAX).await.unwrap().is_empty());
+    assert_eq!(folders.map(|folder| folder.exists()), [false, true, true]);
+}
+
 #[test]
 fn a_directory_that_is_not_there_is_said() {
     let place = Place::Directory { path: "/nowhere/at/all".into() };
