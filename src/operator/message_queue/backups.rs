@@ -35,6 +35,10 @@ pub(super) const LATE: Duration = Duration::from_secs(3600);
 const WAITS_FOR_EACH: Duration = Duration::from_secs(24 * 3600);
 /// How long what was confirmed may wait to be archived.
 const BEHIND: Duration = Duration::from_secs(60);
+/// How many of the schedule's backups that were given up stay, however old: they say what went wrong.
+const FAILED_KEPT: usize = 3;
+/// How many of the others go at a time: a broker prunes the archive for each.
+const FAILED_AT_A_TIME: usize = 16;
 
 /// Makes the backup that is due, and deletes those that are not to be kept.
 pub(crate) async fn carry_out(
@@ -169,7 +173,7 @@ fn overdue(plan: &BackupPlan, last: &Backup, now: Timestamp) -> Option<Timestamp
 /// Those that the schedule made and that are not to be kept. Never the last one that is in the archive, nor the last good
 /// one, none that a verification keeps, and none that somebody made by hand. While a backup is overdue, or there is no
 /// schedule, none grows older than it was at the last one: as long as none is made, or this machine's clock is ahead, none is
-/// lost for its age.
+/// lost for its age. Those that were given up go with a later one.
 fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<String> {
     let mut completed = completed(backups);
     completed.retain(|(_, backup)| backup.metadata.deletion_timestamp.is_none());
@@ -179,7 +183,7 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
     let is_old = |backup: &Backup| plan.keep_for.is_some_and(|most| since(asked_at(backup), aged_until) > most);
     // Those that could not be restored are counted apart: they take no good one's place, and do not pile up either.
     let (mut good, mut refused, mut has_later_good) = (0, 0, false);
-    let mut surplus = Vec::new();
+    let (mut surplus, mut expired_until) = (Vec::new(), None);
     for (place, (_, it)) in completed.iter().enumerate() {
         let is_refused = backup::verified(it).is_some_and(|(_, restored)| !restored);
         // Who asks anew makes the status forget how it went before.
@@ -189,6 +193,8 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
             let may_go = if is_refused { place > 0 } else { has_later_good };
             if may_go && (too_many || is_old(it)) && !drills::keeps(it, backups, now) {
                 surplus.push(it.name_any());
+                // One that could not be restored may go before older ones do.
+                expired_until = expired_until.or((!is_refused).then(|| asked_at(it)));
             } else if is_good {
                 good += 1;
             } else if is_refused {
@@ -197,7 +203,18 @@ fn surplus(plan: &BackupPlan, backups: &[Arc<Backup>], now: Timestamp) -> Vec<St
         }
         has_later_good |= is_good;
     }
+    surplus.extend(expired_until.into_iter().flat_map(|until| failed_before(until, backups)));
     surplus
+}
+
+/// Those of the schedule that were given up, and go with one that was asked for at this time. No sooner: the deletion has the
+/// archive pruned, and another broker may have finished such a backup after all. By now it would go if it were complete.
+fn failed_before(until: Timestamp, backups: &[Arc<Backup>]) -> Vec<String> {
+    let mut failed: Vec<_> = backups.iter().filter(|it| backup::ended(it) == Some(false)).collect();
+    failed.retain(|it| scheduled_at(it).is_some() && it.metadata.deletion_timestamp.is_none());
+    failed.sort_by_key(|it| asked_at(it));
+    failed.truncate(failed.len().saturating_sub(FAILED_KEPT));
+    failed.into_iter().filter(|it| asked_at(it) < until).take(FAILED_AT_A_TIME).map(|it| it.name_any()).collect()
 }
 
 /// Those that say something of the archive that the spec asks for: not those that are known to be in another one, nor those

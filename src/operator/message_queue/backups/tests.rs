@@ -37,6 +37,13 @@ fn made(name: &str, time: &str, by_schedule: bool) -> Arc<Backup> {
     Arc::new(serde_json::from_value(backup).unwrap())
 }
 
+fn given_up(name: &str, time: &str, by_schedule: bool) -> Arc<Backup> {
+    let mut backup = made(name, time, by_schedule);
+    let complete = &mut Arc::make_mut(&mut backup).status.as_mut().unwrap().conditions[0];
+    (complete.status, complete.reason) = ("False".to_owned(), Reason::BackupFailed.as_str().to_owned());
+    backup
+}
+
 #[test]
 fn a_backup_is_due_once_for_each_time_of_the_schedule_and_missed_ones_are_not_made_up_for() {
     let plan = plan(", schedule: '0 2 * * *'");
@@ -88,6 +95,25 @@ fn what_is_too_old_or_too_many_goes_but_never_the_last_one_and_none_made_by_hand
     assert_eq!(surplus(&plan(", retention: {last: 1}"), &all, now), ["older", "old"]);
     assert_eq!(surplus(&plan(""), &all, now), [""; 0]);
     assert_eq!(surplus(&plan(", retention: {maxAge: 1h}"), &all[..1], now), [""; 0]);
+}
+
+#[test]
+fn backups_that_were_given_up_go_with_a_later_one_but_for_the_last_few() {
+    let goes = |retention: &str, good: &[u8], failed: &[u8]| {
+        let time = |day: &u8| format!("2026-11-{day:02}T02:00:00Z");
+        let mut all = vec![given_up("by-hand", "2026-10-01T02:00:00Z", false)];
+        all.extend(good.iter().map(|day| made(&day.to_string(), &time(day), true)));
+        all.extend(failed.iter().map(|day| given_up(&day.to_string(), &time(day), true)));
+        surplus(&plan(retention), &all, at("2026-11-28T00:00:00Z"))
+    };
+    let last = ", retention: {last: 1}";
+    assert_eq!(goes(last, &[6, 7], &[5, 4, 3, 2, 1]), ["6", "1", "2"]);
+    assert_eq!(goes(last, &[2, 7], &[1, 3, 4, 5, 6, 8]), ["2", "1"]);
+    // Nothing is pruned for their sake.
+    assert_eq!(goes(last, &[7], &[1, 2, 3, 4, 5]), [""; 0]);
+    assert_eq!(goes("", &[6, 7], &[1, 2, 3, 4, 5]), [""; 0]);
+    let many: Vec<u8> = (1..=25).collect();
+    assert_eq!(goes(last, &[26, 27], &many).len(), 1 + FAILED_AT_A_TIME);
 }
 
 #[test]
@@ -178,9 +204,7 @@ fn a_backup_counts_only_for_the_archive_that_it_is_in() {
     let mut resource = crate::fixture::resource(spec);
     let formation = serde_json::json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
     resource.status = serde_json::from_value(serde_json::json!({"formation": formation})).unwrap();
-    let mut failed = made("failed", "2026-11-25T02:00:00Z", true);
-    let complete = &mut Arc::make_mut(&mut failed).status.as_mut().unwrap().conditions[0];
-    (complete.status, complete.reason) = ("False".to_owned(), Reason::BackupFailed.as_str().to_owned());
+    let failed = given_up("failed", "2026-11-25T02:00:00Z", true);
     let unmarked = made("last", "2026-11-26T02:00:00Z", true);
     let mut marked = Arc::clone(&unmarked);
     Arc::make_mut(&mut marked).status.as_mut().unwrap().archive = archive_mark::of_spec(&resource, &first);
