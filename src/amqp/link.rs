@@ -367,7 +367,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         ready!(watch.as_mut().poll(cx));
         self.watch = None;
         if self.wire.has_gone() {
-            // What was read of it is done all the same.
+            // Requests that wait, and the frames behind them, may still be done; what is in the input buffer is not taken.
             self.end_soon(Stop::Gone);
         }
         Poll::Ready(Ok(()))
