@@ -317,7 +317,9 @@ pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u
     let mut pods = outdated.iter().filter_map(|ordinal| observed.pods.get(ordinal));
     let is_long = pods.all(|pod| trouble::is_long_unready(observed, pod, now));
     let is_helped = |ordinal: &u32| !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal);
-    outdated.into_iter().find(is_helped).filter(|_| is_long && stands_still(observed))
+    // One that is missing is about to try it. Not one that is refused: that may never come.
+    let is_one_coming = trial::is_one_made_anew(observed) && observed.pod_refusal.is_none();
+    outdated.into_iter().find(is_helped).filter(|_| is_long && !is_one_coming && stands_still(observed))
 }
 
 /// Who is to be replaced as no machine has taken it for long: it runs nowhere, and only another pod asks for other machines. A

@@ -1,7 +1,7 @@
-//! What pods are made of where all of them go while one broker tries something new.
+//! What pods are made of where all of them go while one broker tries something new, or none has served for long.
 
 use super::{
-    trials::{DENIED, image_of_set, just_asked_for, no_image},
+    trials::{DENIED, image_of_set, just_asked_for, no_image, overdue_of, starting_since},
     *,
 };
 
@@ -71,4 +71,25 @@ fn brokers_that_were_all_stopped_while_one_tried_something_come_back_as_they_wer
     with_pods(&mut observed, ["old", "old", "old"], None);
     assert_eq!(reconcile(3, &mut observed), Restart::Ask(2));
     assert_eq!(image_of_set(&observed), Some("ferrymq:typo"), "one tries it again");
+}
+
+#[test]
+fn where_none_has_served_for_long_no_second_broker_is_replaced_before_the_first_one_is_back() {
+    let newer = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    let hanging = |revisions: [&str; 3]| {
+        let mut observed = just_asked_for(newer);
+        with_pods(&mut observed, revisions, None);
+        (0..3).for_each(|ordinal| starting_since("11:00:00", ordinal, &mut observed));
+        observed.view = None;
+        observed
+    };
+    let mut observed = hanging(["old", "old", "old"]);
+    assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(0));
+    observed.pods.remove(&0);
+    observed.brokers.remove(&0);
+    let decided = overdue_of(newer, &observed).restart;
+    assert!(matches!(decided, Restart::Wait(_)), "two get what has not been seen to run: {decided:?}");
+    observed.pod_refusal = Some(DENIED.to_owned());
+    assert_eq!(restart::where_none_serves(&observed, Timestamp::MAX), Some(1), "the first one may never come");
+    assert_eq!(overdue_of(newer, &hanging(["new", "old", "old"])).restart, Restart::Replace(1));
 }

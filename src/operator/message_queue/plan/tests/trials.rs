@@ -326,14 +326,14 @@ fn an_image_that_does_not_start_goes_with_the_operator_that_brought_it() {
 }
 
 /// A broker answers and does not serve, and its pod has not been ready since this time of day.
-fn starting_since(time: &str, ordinal: u32, observed: &mut Observed) {
+pub(super) fn starting_since(time: &str, ordinal: u32, observed: &mut Observed) {
     let unready = json!({"type": "Ready", "status": "False", "lastTransitionTime": format!("2026-11-22T{time}Z")});
     observed.pods.get_mut(&ordinal).unwrap().status = serde_json::from_value(json!({"conditions": [unready]})).unwrap();
     observed.brokers.insert(ordinal, Ok(node(ordinal, Phase::Starting, Some("c"))));
 }
 
 /// What is decided at noon, when the cluster has not been ready for an hour.
-fn overdue_of(spec: &str, observed: &Observed) -> Plan {
+pub(super) fn overdue_of(spec: &str, observed: &Observed) -> Plan {
     let mut resource = resource(spec);
     let formation = json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
     let unready = json!({"type": "Ready", "status": "False", "reason": "UpdateStopped", "message": "",
