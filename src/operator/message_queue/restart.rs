@@ -174,7 +174,7 @@ fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
 }
 
 /// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
-/// somebody deleted its claim.
+/// somebody deleted its claim. An old view does not tell: it may lack this broker, or the shards that need it.
 pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
     let is_needed = |view: &ClusterStatus| {
         // One that stops already with its volume is not to be counted on, though it answers while it hands over.
@@ -183,7 +183,8 @@ pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
         away.push(ordinal);
         !majority::lost_without(view, &away).is_empty()
     };
-    loses_volume(observed, ordinal) && observed.view.as_ref().is_none_or(is_needed)
+    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    loses_volume(observed, ordinal) && view.is_none_or(is_needed)
 }
 
 /// Whether a volume that may hold something goes as soon as its broker stops.

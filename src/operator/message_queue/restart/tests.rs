@@ -362,6 +362,20 @@ fn who_has_what_nobody_else_has_is_not_restarted_once_its_volume_was_deleted() {
 }
 
 #[test]
+fn no_deleted_volume_goes_on_the_word_of_a_broker_that_starts() {
+    let mut observed = Observed { teller: Some(1), ..rolling(["new", "new", "old"]) };
+    let Some(claim) = observed.claims.get_mut(&2) else { panic!("there is no claim 2") };
+    claim.metadata.deletion_timestamp = serde_json::from_value(serde_json::json!("2026-11-22T12:00:00Z")).unwrap();
+    crash(&mut observed, 2);
+    assert_eq!(decide(&three(), &observed, Gate::Open, MUCH_LATER), Restart::Replace(2), "the others fill it again");
+    (0..2).for_each(|ordinal| starting(&mut observed, ordinal));
+    let decided = decide(&three(), &observed, Gate::Open, MUCH_LATER);
+    let waits = matches!(&decided, Restart::Wait(why) if why.starts_with("somebody deleted data-orders-2"));
+    assert!(waits, "its view may lack a shard that only orders-2 has: {decided:?}");
+    assert_eq!(where_none_serves(&observed, MUCH_LATER), None, "a view gets no better by being old for long");
+}
+
+#[test]
 fn a_change_that_the_controller_has_not_seen_restarts_nothing_yet() {
     let mut observed = rolling(["old", "old", "old"]);
     if let Some(set) = &mut observed.stateful_set {
