@@ -57,6 +57,9 @@ pub(crate) const INPUT_ANNOTATION: &str = "ferrymq.io/input";
 /// On a StatefulSet: the revision that one broker tries, while pods are made of what brokers served with before.
 pub(crate) const TRIED_ANNOTATION: &str = "ferrymq.io/tried";
 
+/// On a StatefulSet: a mark of the generation in which its template was last put back, and of what it was put back as.
+pub(crate) const PUT_BACK_ANNOTATION: &str = "ferrymq.io/put-back";
+
 /// On a `MessageQueue`: the plan of restarts that somebody approved.
 pub(crate) const APPROVED_ANNOTATION: &str = "ferrymq.io/approved-plan";
 

@@ -181,10 +181,10 @@ pub(crate) async fn one(
     // One that is to be something else by now is not changed back: a budget goes down and up with every broker that restarts.
     context.overwritten.turned_to(&format!("{namespace} {} ", object.title()), &key);
     let in_vain = in_vain(&key, object, there, context)?;
-    if there.is_some_and(|there| strays::are_in(there, &object.value) || strays::were_in(there)) {
+    if let Some(there) = there.filter(|there| strays::are_in(there, &object.value) || strays::were_in(there)) {
         let api = object.kind.api(&context.client, namespace);
         let failed = |source| ReconcileError::Write { what: object.title(), source };
-        strays::take_out(&api, &object.name, &object.value).await.map_err(failed)?;
+        strays::take_out(&api, &object.name, there, &object.value).await.map_err(failed)?;
     }
     if !put(namespace, object, there, context).await? {
         return Ok(false);

@@ -8,8 +8,8 @@ use kube::{
 use serde_json::{Value, json};
 
 use crate::{
-    names::FIELD_MANAGER,
-    objects::{Compared, entries, is_there, of_others},
+    names::{FIELD_MANAGER, PUT_BACK_ANNOTATION},
+    objects::{Compared, entries, fingerprint, is_there, of_others},
     plain,
 };
 
@@ -19,9 +19,25 @@ const TEMPLATE: &str = "/spec/template";
 
 /// Whether there is something in the template that somebody else wrote, and that is not as it is wanted.
 pub(crate) fn are_in(there: &Value, wanted: &Value) -> bool {
-    let (Some(wanted), Some(template)) = (wanted.pointer(TEMPLATE), there.pointer(TEMPLATE)) else { return false };
+    let (Some(as_wanted), Some(template)) = (wanted.pointer(TEMPLATE), there.pointer(TEMPLATE)) else { return false };
     let mut fields = of_others(there).filter_map(|entry| entry.pointer("/fieldsV1/f:spec/f:template"));
-    fields.any(|fields| differ(fields, wanted, template, Compared::AsWritten))
+    fields.any(|fields| differ(fields, as_wanted, template, Compared::AsWritten)) && !are_defaults(there, wanted)
+}
+
+/// Whether putting the template back changed nothing, nor has anything since: the generation is the one of before. What seems to
+/// differ is then what the API server fills in. Who writes a dump of the StatefulSet owns that, and goes on owning it.
+fn are_defaults(there: &Value, wanted: &Value) -> bool {
+    annotation(there, PUT_BACK_ANNOTATION) == Some(mark(there, wanted).as_str())
+}
+
+/// Stands for this generation of this StatefulSet, with this template wanted.
+fn mark(there: &Value, wanted: &Value) -> String {
+    let (uid, generation) = (there.pointer("/metadata/uid"), there.pointer("/metadata/generation"));
+    fingerprint(&json!([uid, generation, wanted.pointer(TEMPLATE)]))
+}
+
+fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
+    object.pointer("/metadata/annotations")?.get(name)?.as_str()
 }
 
 /// Whether the template was put back before. What the operator wrote then is there beside what it applies, and applying takes
@@ -60,15 +76,26 @@ fn item<'a>(list: &'a Value, known_by: &Value) -> &'a Value {
     list.as_array().into_iter().flatten().find(|item| is_there(known_by, item)).unwrap_or(&NOTHING)
 }
 
-/// Puts the template back as it is wanted, and nothing besides.
-pub(crate) async fn take_out(api: &Api<DynamicObject>, name: &str, wanted: &Value) -> Result<(), kube::Error> {
+/// Puts the template back as it is wanted, and nothing else of the spec.
+pub(crate) async fn take_out(
+    api: &Api<DynamicObject>,
+    name: &str,
+    there: &Value,
+    wanted: &Value,
+) -> Result<(), kube::Error> {
+    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+    api.patch(name, &parameters, &Patch::Strategic(putting_back(there, wanted))).await.map(|_| ())
+}
+
+/// The patch that does it.
+fn putting_back(there: &Value, wanted: &Value) -> Value {
     let mut template = wanted.pointer(TEMPLATE).cloned().unwrap_or_default();
     if let Some(template) = template.as_object_mut() {
         // As the StatefulSet's own controller goes back to an earlier revision.
         template.insert("$patch".to_owned(), "replace".into());
     }
-    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
-    api.patch(name, &parameters, &Patch::Strategic(json!({"spec": {"template": template}}))).await.map(|_| ())
+    let annotations = json!({PUT_BACK_ANNOTATION: mark(there, wanted)});
+    json!({"metadata": {"annotations": annotations}, "spec": {"template": template}})
 }
 
 #[cfg(test)]
@@ -127,5 +154,28 @@ mod tests {
         let mut applied = put_back;
         applied["metadata"]["managedFields"][0]["operation"] = json!("Apply");
         assert!(!were_in(&applied));
+    }
+
+    #[test]
+    fn defaults_that_somebody_owns_are_put_back_once_and_not_again_until_something_changes() {
+        let with = |more: Value| template(json!({"name": "broker"}), more);
+        let wanted = with(json!({"nodeSelector": {"disk": "ssd"}}));
+        let dump = with(json!({"nodeSelector": {"disk": "ssd"}, "dnsPolicy": "ClusterFirst"}));
+        let mut there = written_by("kubectl-create", json!({"f:dnsPolicy": {}, "f:nodeSelector": {}}), dump);
+        there["metadata"]["uid"] = json!("first");
+        there["metadata"]["generation"] = json!(1);
+        assert!(are_in(&there, &wanted));
+
+        // The API server fills in the same again: the generation stays, and so does the owner.
+        let patch = putting_back(&there, &wanted);
+        there["metadata"]["annotations"] = patch["metadata"]["annotations"].clone();
+        assert!(!are_in(&there, &wanted));
+
+        assert!(are_in(&there, &with(json!({}))), "applying would leave what the other one owns too");
+        for (field, value) in [("generation", json!(2)), ("uid", json!("second"))] {
+            let mut changed = there.clone();
+            changed["metadata"][field] = value;
+            assert!(are_in(&changed, &wanted), "{field}");
+        }
     }
 }
