@@ -8,7 +8,7 @@ use kube::{
 use serde_json::{Value, json};
 
 use crate::{
-    names::{FIELD_MANAGER, PUT_BACK_ANNOTATION},
+    names::{FIELD_MANAGER, INPUT_ANNOTATION, PUT_BACK_ANNOTATION, TRIED_ANNOTATION},
     objects::{Compared, entries, fingerprint, is_there, of_others},
     plain,
 };
@@ -17,11 +17,26 @@ static NOTHING: Value = Value::Null;
 
 const TEMPLATE: &str = "/spec/template";
 
-/// Whether there is something in the template that somebody else wrote, and that is not as it is wanted.
+/// Whether there is something in the template that somebody else wrote, and that is not as it is wanted; or a trial that is
+/// over is still named.
 pub(crate) fn are_in(there: &Value, wanted: &Value) -> bool {
     let (Some(as_wanted), Some(template)) = (wanted.pointer(TEMPLATE), there.pointer(TEMPLATE)) else { return false };
+    if is_tried_left(there, wanted) {
+        return true;
+    }
     let mut fields = of_others(there).filter_map(|entry| entry.pointer("/fieldsV1/f:spec/f:template"));
     fields.any(|fields| differ(fields, as_wanted, template, Compared::AsWritten)) && !are_defaults(there, wanted)
+}
+
+/// Whether the annotation of a trial is to go, and applying would leave it: it came with a template that was put back, or a dump.
+fn is_tried_left(there: &Value, wanted: &Value) -> bool {
+    let has_it = |entry: &Value| {
+        let owned = entry.pointer("/fieldsV1/f:metadata/f:annotations");
+        owned.is_some_and(|owned| owned.get(format!("f:{TRIED_ANNOTATION}")).is_some())
+    };
+    annotation(there, TRIED_ANNOTATION).is_some()
+        && annotation(wanted, TRIED_ANNOTATION).is_none()
+        && of_others(there).chain(put_back(there)).any(has_it)
 }
 
 /// Whether putting the template back changed nothing, nor has anything since: the generation is the one of before. What seems to
@@ -43,12 +58,15 @@ fn annotation<'a>(object: &'a Value, name: &str) -> Option<&'a str> {
 /// Whether the template was put back before. What the operator wrote then is there beside what it applies, and applying takes
 /// nothing of it away when nobody wants it any more: the template is then written as a whole again.
 pub(crate) fn were_in(there: &Value) -> bool {
-    let is_put_back = |entry: &Value| {
+    put_back(there).any(|entry| entry.pointer("/fieldsV1/f:spec/f:template").is_some())
+}
+
+/// The entries of `managedFields` for what the operator wrote and did not apply.
+fn put_back(there: &Value) -> impl Iterator<Item = &Value> {
+    entries(there).filter(|entry| {
         entry.get("manager").is_some_and(|manager| manager == FIELD_MANAGER)
             && entry.get("operation").is_some_and(|operation| operation == "Update")
-            && entry.pointer("/fieldsV1/f:spec/f:template").is_some()
-    };
-    entries(there).any(is_put_back)
+    })
 }
 
 /// Whether one of these fields differs. They are written as in Kubernetes' `managedFields`: `f:` and a name, or `k:` and
@@ -94,13 +112,20 @@ fn putting_back(there: &Value, wanted: &Value) -> Value {
         // As the StatefulSet's own controller goes back to an earlier revision.
         template.insert("$patch".to_owned(), "replace".into());
     }
-    let annotations = json!({PUT_BACK_ANNOTATION: mark(there, wanted)});
+    // What says which template this is changes with it, as the write that follows may fail. The mark of what was written does
+    // not: by that the rest is still seen to be missing.
+    let annotations = json!({
+        INPUT_ANNOTATION: annotation(wanted, INPUT_ANNOTATION),
+        TRIED_ANNOTATION: annotation(wanted, TRIED_ANNOTATION),
+        PUT_BACK_ANNOTATION: mark(there, wanted),
+    });
     json!({"metadata": {"annotations": annotations}, "spec": {"template": template}})
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::names::WRITTEN_ANNOTATION;
 
     fn template(broker: Value, more: Value) -> Value {
         let mut spec = json!({"containers": [broker]});
@@ -176,6 +201,40 @@ mod tests {
             let mut changed = there.clone();
             changed["metadata"][field] = value;
             assert!(are_in(&changed, &wanted), "{field}");
+        }
+    }
+
+    fn annotated(annotations: Value) -> Value {
+        let mut set = template(json!({"name": "broker"}), json!({}));
+        set["metadata"]["annotations"] = annotations;
+        set
+    }
+
+    #[test]
+    fn a_trial_begins_and_ends_in_the_write_that_changes_the_template() {
+        let new = annotated(json!({INPUT_ANNOTATION: "new", WRITTEN_ANNOTATION: "1"}));
+        let tried = annotated(json!({INPUT_ANNOTATION: "old", TRIED_ANNOTATION: "orders-2", WRITTEN_ANNOTATION: "2"}));
+        let begins = putting_back(&new, &tried)["metadata"]["annotations"].clone();
+        assert_eq!(begins[INPUT_ANNOTATION], "old");
+        assert_eq!(begins[TRIED_ANNOTATION], "orders-2");
+        assert_eq!(begins.get(WRITTEN_ANNOTATION), None, "the rest is yet to be applied");
+        let ends = putting_back(&tried, &new)["metadata"]["annotations"].clone();
+        assert_eq!(ends[INPUT_ANNOTATION], "new");
+        assert_eq!(ends.get(TRIED_ANNOTATION), Some(&Value::Null));
+    }
+
+    #[test]
+    fn the_annotation_of_a_trial_that_is_over_is_taken_out_where_applying_would_leave_it() {
+        let (tried, over) = (annotated(json!({TRIED_ANNOTATION: "orders-2"})), annotated(json!({})));
+        let fields = json!({"f:metadata": {"f:annotations": {"f:ferrymq.io/tried": {}}}});
+        for (manager, operation, is_left) in
+            [(FIELD_MANAGER, "Update", true), ("kubectl", "Apply", true), (FIELD_MANAGER, "Apply", false)]
+        {
+            let mut there = tried.clone();
+            there["metadata"]["managedFields"] =
+                json!([{"manager": manager, "operation": operation, "fieldsV1": fields}]);
+            assert_eq!(are_in(&there, &over), is_left, "{manager} {operation}");
+            assert!(!are_in(&there, &tried), "{manager} {operation}");
         }
     }
 }
