@@ -7,7 +7,9 @@ use ferrymq_api::{MessageQueue, PlanWaitsFor, UpdatePlan};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt as _;
+use serde_json::Value;
 
+use crate::command::fed;
 use crate::traffic::Traffic;
 use crate::world::{NO_REGISTRY, PODS, READY, TOPIC, World, until};
 
@@ -50,6 +52,9 @@ async fn a_roll_waits_to_be_approved_and_goes_zone_by_zone_under_load() {
     assert_eq!(by_age(&world).await, order, "they are restarted in the order that was announced");
     whole(&world, &traffic).await;
     assert_eq!(world.cluster().await.status.and_then(|status| status.plan), None);
+
+    // The next roll is none the worse for somebody else owning what the API server fills in.
+    applied_from_a_dump(&world).await;
 
     // The approval was of that plan, and of no other.
     patch(&world, r#"{"podTemplate": {"annotations": {"example.com/turn": "2"}}}"#);
@@ -130,6 +135,21 @@ async fn loaded(world: &World) -> Traffic {
 
 fn patch(world: &World, spec: &str) {
     world.kubectl(&["patch", "mq/orders", "--type=merge", "-p", &format!(r#"{{"spec":{spec}}}"#)]);
+}
+
+/// Another writer applies the StatefulSet as it is, and so owns all of it too; the operator has put its template back for that.
+async fn applied_from_a_dump(world: &World) {
+    let dump = world.kubectl(&["get", "statefulset/orders", "-o=json"]);
+    let mut dump: Value = serde_json::from_str(&dump).expect("kubectl prints JSON");
+    // Its status may be written meanwhile.
+    dump["metadata"].as_object_mut().expect("it has metadata").remove("resourceVersion");
+    let arguments = ["apply", "--server-side", "--force-conflicts", "--field-manager=dump", "-f", "-"];
+    fed(&arguments, &dump.to_string()).expect("a dump can be applied");
+    until("the template to be put back", READY, async || {
+        let set = world.api::<StatefulSet>().get("orders").await.ok()?;
+        set.annotations().contains_key("ferrymq.io/put-back").then_some(())
+    })
+    .await;
 }
 
 /// A window that opens in the minute of this time, and is open for an hour.
