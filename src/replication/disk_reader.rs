@@ -62,7 +62,7 @@ impl DiskReader {
     }
 }
 
-/// Reads what goes elsewhere as it is: to an archive, or to another replica.
+/// Reads what goes elsewhere as it is: to an archive, or to another replica with a snapshot.
 pub(crate) async fn reading<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     static READER: OnceLock<DiskReader> = OnceLock::new();
     #[cfg(feature = "simulation")]

@@ -37,6 +37,7 @@ const CACHE_BYTES: usize = 4 << 20;
 /// fill all of their caches in the end, with what nobody reads again.
 const CACHE_UPKEEPS: usize = 8;
 
+#[derive(Clone)]
 pub(crate) struct Slot {
     pub(crate) term: u64,
     pub(crate) position: Position,

@@ -20,7 +20,7 @@ use super::{GroupLog, told};
 use crate::{
     blocking::blocking,
     codec,
-    log_index::{ENTRY, LogIndex, TRUNCATE},
+    log_index::{ENTRY, LogIndex, Slot, TRUNCATE},
     types::{Entry, LogId, Types, Vote, log_id},
 };
 
@@ -30,22 +30,38 @@ const READ_BYTES: usize = 4 << 20;
 impl GroupLog {
     /// Entries from `start` on, before `end`, at most `limit` bytes of them but always one. None where the first is not there:
     /// whoever asks for it takes what comes for what follows.
-    fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        let mut wanted = Vec::new();
-        {
-            let index = self.index();
-            let mut bytes = 0;
-            for at in start..end {
-                let Some(slot) = index.slot(at) else { break };
-                bytes += slot.position.length as usize;
-                if bytes > limit && !wanted.is_empty() {
-                    break;
-                }
-                wanted.push((at, slot.term, slot.position, slot.cached.clone()));
-            }
+    ///
+    /// They are of the log as it was at one moment, and may be cut off by the time that they are given. Openraft looks whether
+    /// it still leads after it has read.
+    async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
+        let wanted = self.look_up(start, end, limit);
+        if wanted.iter().all(|(_, slot)| slot.cached.is_some()) {
+            return self.read_slots(wanted);
         }
+        // Not by the one thread of `reading`: commits can wait for this, and would wait behind snapshots and the archive then.
+        let log = self.clone();
+        blocking(move || log.read_slots(wanted)).await
+    }
+
+    /// The slots that [`GroupLog::read`] reads, each with its index.
+    fn look_up(&self, start: u64, end: u64, limit: usize) -> Vec<(u64, Slot)> {
+        let index = self.index();
+        let (mut wanted, mut bytes) = (Vec::new(), 0);
+        for at in start..end {
+            let Some(slot) = index.slot(at) else { break };
+            bytes += slot.position.length as usize;
+            if bytes > limit && !wanted.is_empty() {
+                break;
+            }
+            wanted.push((at, slot.clone()));
+        }
+        wanted
+    }
+
+    /// The entries of these slots, up to the first that is gone. Blocks for those that are not cached.
+    fn read_slots(&self, wanted: Vec<(u64, Slot)>) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(wanted.len());
-        for (index, term, position, cached) in wanted {
+        for (index, Slot { term, position, cached }) in wanted {
             if let Some(payload) = cached {
                 entries.push(Entry { log_id: log_id(term, index), payload });
                 continue;
@@ -120,14 +136,7 @@ impl GroupLog {
             return Ok(None);
         }
         if applying.read.as_slice().is_empty() {
-            let in_memory = self.index().slot(at).is_some_and(|slot| slot.cached.is_some());
-            let more = if in_memory {
-                self.read(at, end, READ_BYTES)?
-            } else {
-                let log = self.clone();
-                blocking(move || log.read(at, end, READ_BYTES)).await?
-            };
-            applying.read = more.into_iter();
+            applying.read = self.read(at, end, READ_BYTES).await?.into_iter();
         }
         let missing = || io::Error::other(format!("entry {at} is to be applied, and is not in the log"));
         let entry = applying.read.next().ok_or_else(missing)?;
@@ -175,7 +184,7 @@ impl RaftLogReader<Types> for GroupLog {
         range: R,
     ) -> Result<Vec<Entry>, io::Error> {
         let ((start, end), (first, _)) = (ends(&range), self.index().range());
-        self.read(start.max(first), end, usize::MAX)
+        self.read(start.max(first), end, usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -183,7 +192,7 @@ impl RaftLogReader<Types> for GroupLog {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, READ_BYTES)
+        self.read(start, end, READ_BYTES).await
     }
 }
 
@@ -290,6 +299,28 @@ mod tests {
             // Had all been read at once, it would not be missed.
             log.truncate_after(Some(log_id(1, 0))).await.unwrap();
             assert!(applied.next().await.unwrap().is_err());
+        });
+    }
+
+    /// A thread that waits for the disk sends no heartbeats.
+    #[test]
+    fn entries_for_a_follower_are_read_on_a_thread_for_such_unless_they_are_in_memory() {
+        one_thread::run(async {
+            let directory = tempfile::TempDir::new().unwrap();
+            let options = Options { segment_bytes: 4 << 20, ..Options::default() };
+            let journal = Journal::open(Arc::new(SystemDisk), directory.path(), options, &mut |_| Ok(())).unwrap();
+            let mut log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
+            let large = Command::whole(0, Bytes::from(vec![0; 3 << 20]));
+            let entry = |index| Entry { log_id: log_id(1, index), payload: Payload::Normal(large.clone()) };
+            log.append([entry(0), entry(1)], IOFlushed::noop()).await.unwrap();
+            assert!(!one_thread::is_waited_for(log.limited_get_log_entries(1, 2)), "the last one is in memory");
+            assert!(one_thread::is_waited_for(log.limited_get_log_entries(0, 2)));
+            assert!(one_thread::is_waited_for(log.try_get_log_entries(0..2)), "so it is read at a start");
+            let read = log.limited_get_log_entries(0, 2).await.unwrap();
+            assert_eq!(read.iter().map(|entry| entry.log_id).collect::<Vec<_>>(), [log_id(1, 0)]);
+            // Neither an error, which would end the replica, nor a later entry in its place.
+            log.purge(log_id(1, 0)).await.unwrap();
+            assert!(log.limited_get_log_entries(0, 2).await.unwrap().is_empty());
         });
     }
 
