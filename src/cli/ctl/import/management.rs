@@ -57,7 +57,9 @@ impl Management {
             .parse::<Uri>()
             .ok()
             .filter(|uri| !base.contains('@') && matches!(uri.scheme_str(), Some("http" | "https")));
-        let Some(host) = uri.as_ref().and_then(Uri::host) else {
+        // A certificate has an address of IPv6 without its brackets.
+        let host = uri.as_ref().and_then(Uri::host).map(|host| host.trim_start_matches('[').trim_end_matches(']'));
+        let Some(host) = host.filter(|host| !host.is_empty()) else {
             return Err(ImportError::Management {
                 base: "--from-management".to_owned(),
                 reason: "is no address of it; it should look like http://rabbit:15672".to_owned(),
@@ -253,11 +255,25 @@ mod tests {
         for (base, told) in [
             ("rabbit:15672", "it should look like"),
             ("http://mover:secret@rabbit:15672", "it should look like"),
+            ("http://:15672", "it should look like"),
             ("https://rabbit:15671", "--from-management-ca-file"),
         ] {
             let Err(error) = Management::new(base, &from, None) else { panic!("{base} was taken") };
             assert!(error.to_string().contains(told) && !error.to_string().contains("secret"), "{error}");
         }
         assert!(Management::new("http://rabbit:15672/", &from, None).is_ok());
+    }
+
+    #[test]
+    fn an_address_of_ipv6_is_as_good_as_a_name_for_a_certificate() {
+        ferrymq_tls::install();
+        let from = Endpoint::new(Side::RabbitMq, &"amqp://mover@[fd00::7]".parse().unwrap(), None).unwrap();
+        assert!(Management::new(&from.management(), &from, None).is_ok());
+        let empty = tempfile::NamedTempFile::new().unwrap();
+        let refusal = |base: &str| match Management::new(base, &from, Some(empty.path())) {
+            Err(ImportError::Management { reason, .. }) => Some(reason),
+            _ => None,
+        };
+        assert_eq!(refusal("https://[fd00::7]:15671"), refusal("https://rabbit:15671"), "only the authorities lack");
     }
 }

@@ -1,6 +1,6 @@
 //! RabbitMQ and FerryMQ: where each is, and whom to be there.
 
-use std::{fmt, path::Path};
+use std::{fmt, net::Ipv6Addr, path::Path};
 
 use lapin::uri::{AMQPScheme, AMQPUri};
 
@@ -12,6 +12,8 @@ const HEARTBEAT: u16 = 20;
 const CONNECT: u64 = 10_000;
 /// The port of RabbitMQ's management API.
 const MANAGEMENT: u16 = 15_672;
+/// What the client library takes for the host where there is none, or an address of IPv6.
+const LOCALHOST: &str = "localhost";
 
 /// Which of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,12 +55,15 @@ impl Endpoint {
     ///
     /// # Errors
     ///
-    /// Where the address is none, or asks for TLS; where the file cannot be read.
+    /// Where the address is none, has no host, or asks for TLS; where the file cannot be read.
     pub(super) fn new(side: Side, typed: &Hidden, password_file: Option<&Path>) -> Result<Self, ImportError> {
         let option = side.option();
         let mut uri: AMQPUri = typed.0.parse().map_err(|_| ImportError::Address { option })?;
         if uri.scheme == AMQPScheme::AMQPS {
             return Err(ImportError::Tls { option });
+        }
+        if uri.authority.host == LOCALHOST {
+            uri.authority.host = meant_host(&typed.0).ok_or(ImportError::Address { option })?;
         }
         if uri.vhost.is_empty() {
             "/".clone_into(&mut uri.vhost);
@@ -80,7 +85,12 @@ impl Endpoint {
 
     /// Host and port.
     pub(super) fn host(&self) -> String {
-        format!("{}:{}", self.uri.authority.host, self.uri.authority.port)
+        self.host_with(self.uri.authority.port)
+    }
+
+    fn host_with(&self, port: u16) -> String {
+        let host = &self.uri.authority.host;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
     pub(super) fn virtual_host(&self) -> &str {
@@ -97,7 +107,17 @@ impl Endpoint {
 
     /// The management API that goes with it, where none is named.
     pub(super) fn management(&self) -> String {
-        format!("http://{}:{MANAGEMENT}", self.uri.authority.host)
+        format!("http://{}", self.host_with(MANAGEMENT))
+    }
+}
+
+/// The host of an address that the client library takes for [`LOCALHOST`]; without brackets, as it is connected to.
+fn meant_host(typed: &str) -> Option<String> {
+    let authority = typed.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
+    let place = authority.rsplit_once('@').map_or(authority, |(_, place)| place);
+    match place.strip_prefix('[') {
+        Some(literal) => Some(literal.split_once(']')?.0.parse::<Ipv6Addr>().ok()?.to_string()),
+        None => place.starts_with(LOCALHOST).then(|| LOCALHOST.to_owned()),
     }
 }
 
@@ -122,6 +142,29 @@ mod tests {
         assert_eq!(endpoint.to_string(), "RabbitMQ at rabbit:5671, virtual host 'shop'");
         assert_eq!((endpoint.user(), endpoint.password()), ("mover", "secret"));
         assert_eq!(endpoint.management(), "http://rabbit:15672");
+    }
+
+    #[test]
+    fn the_host_is_the_one_that_was_typed_also_where_it_is_a_number() {
+        for (typed, connected, shown, port) in [
+            ("amqp://guest@[fd00::7]:5673/%2F", "fd00::7", "[fd00::7]", 5673),
+            ("amqp://[FD00:0::7]", "fd00::7", "[fd00::7]", 5672),
+            ("amqp://mover:a@[::2]@[::1]/b@[::3]", "::1", "[::1]", 5672),
+            ("amqp://guest@10.0.0.7:5673/%2F", "10.0.0.7", "10.0.0.7", 5673),
+            ("amqp://mover:[::1]@localhost:5673", "localhost", "localhost", 5673),
+        ] {
+            let endpoint = endpoint(typed).unwrap();
+            assert_eq!(endpoint.uri.authority.host, connected);
+            assert_eq!(endpoint.host(), format!("{shown}:{port}"));
+            assert_eq!(endpoint.management(), format!("http://{shown}:15672"));
+        }
+    }
+
+    #[test]
+    fn an_address_without_a_host_is_refused() {
+        for typed in ["amqp://", "amqp:///%2F", "amqp:/localhost", "amqp://mover@/%2F", "amqp://:5672"] {
+            assert!(matches!(endpoint(typed), Err(ImportError::Address { .. })), "{typed}");
+        }
     }
 
     #[test]
