@@ -65,7 +65,9 @@ pub struct ImportArguments {
     #[arg(long, value_name = "DIR", default_value = "ferrymq-import")]
     pub state: PathBuf,
 
-    /// The most messages that are under way at once. Fewer where they are large: about 32 MiB are under way at most.
+    /// The most messages that are under way at once. Fewer where those before them were large: as many as make 32 MiB.
+    ///
+    /// Where large ones follow small ones, so many of them can be in memory: lower it for such a queue.
     #[arg(long, value_name = "MESSAGES", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub window: u16,
 

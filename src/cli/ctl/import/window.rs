@@ -1,6 +1,7 @@
-//! How many messages are under way at once, so that their bytes are bounded.
+//! How many messages are under way at once. RabbitMQ can only be asked for a number of them, so that their bytes are guessed
+//! from those before: where large ones follow small ones, a whole window of them comes.
 
-/// Bytes of bodies that are under way.
+/// Bytes of bodies that are under way, where messages are as large as those before them.
 const MOST_BYTES: u64 = 32 << 20;
 /// Where nothing is known of a queue's messages.
 const FIRST: u16 = 16;
