@@ -13,7 +13,7 @@ use ferrymq_admin_api::{
     ArchiveConfiguration, ArchiveDestination, BackupRequest, BackupState, Client, Configuration, Formation, Listener,
     Member, NewUser, Protocol,
 };
-use ferrymq_archive::{Archive, ClusterRecord, Destination, Entry, LogPart, Place};
+use ferrymq_archive::{Archive, Base, ClusterRecord, Destination, Entry, Gap, LogPart, Place};
 use ferrymq_cli::ctl::{self, Answer, CtlError};
 use ferrymq_server::{Running, start};
 use lapin::{
@@ -405,6 +405,57 @@ async fn an_archive_is_not_whole_from_which_a_folder_is_gone_that_no_backup_has(
     let verify = typed(&line).await.unwrap();
     assert_eq!(verify.exit_code, 1, "{}", verify.text);
     assert!(verify.text.contains(&format!("missing  {catalogue}  nothing of the catalogue")), "{}", verify.text);
+}
+
+#[tokio::test]
+async fn an_archive_is_not_whole_where_no_base_of_a_shard_has_the_log_that_was_written_while_it_was_made() {
+    let gap = Some(Gap { from: 11, complete_until: 0 });
+    // Index, `complete_from` and gap of each base; the entries of the log; the first one that is missed.
+    for (bases, log, missed) in [
+        (vec![(9, 12, None)], vec![], Some(10)),
+        (vec![(9, 12, None)], vec![10, 11], Some(12)),
+        (vec![(9, 12, None)], vec![10, 11, 12], None),
+        (vec![(9, 9, None)], vec![], None),
+        (vec![(1, 5, None)], vec![0, 1, 2], None),
+        (vec![(9, 10, None), (11, 15, None)], vec![10, 11, 12], None),
+        (vec![(9, 10, None), (19, 25, gap)], vec![10, 20], None),
+        (vec![(9, 12, None), (19, 25, gap)], vec![10, 20], Some(21)),
+    ] {
+        let archived = Archived::new();
+        let destination = Destination::open(Place::Directory { path: archived.path("archive") }).unwrap();
+        let archive = Archive::new(destination, CLUSTER, None);
+        let record = ClusterRecord { cluster_id: "c".to_owned(), name: "orders".to_owned(), began_at: 1 };
+        archive.put_cluster(&record).await.unwrap();
+        for (group, first) in log.iter().map(|first| (1, *first)).chain([(0, 0)]) {
+            let entries = vec![Entry { term: 1, time: 0, command: None }];
+            archive.put_log(LogPart { group, first, term_before: u64::from(first > 0), entries }).await.unwrap();
+        }
+        for &(index, complete_from, gap) in &bases {
+            let base = Base {
+                group: 1,
+                id: Base::id(index, 1),
+                term: 1,
+                index,
+                last_command: None,
+                complete_from,
+                complete_at: 1,
+                log_from: index + 1,
+                gap,
+                earlier_gap_at: None,
+                entry_parts: 0,
+                state_parts: 1,
+                bytes: 5,
+            };
+            archive.put_base_state(1, &base.id, 0, bytes::Bytes::from_static(b"state")).await.unwrap();
+            archive.put_base(&base).await.unwrap();
+        }
+        let verify = typed(&format!("backup verify --archive {}", archived.path("archive").display())).await.unwrap();
+        assert_eq!(verify.exit_code, u8::from(missed.is_some()), "{bases:?} {log:?}: {}", verify.text);
+        if let Some(from) = missed {
+            let told = format!("missing  {}  entries {from} to ", archive.name_of_log(1, from));
+            assert!(verify.text.contains(&told) && verify.text.contains("while its base"), "{}", verify.text);
+        }
+    }
 }
 
 #[tokio::test]

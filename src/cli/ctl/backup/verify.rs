@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferrymq_archive::{Archive, ArchiveError, Backup, ShardCut, Trouble};
+use ferrymq_archive::{Archive, ArchiveError, Backup, Base, ShardCut, Trouble};
 use ferrymq_server::absent_shards;
 
 use super::{
@@ -98,6 +98,7 @@ async fn absent(checker: &mut Checker) -> Result<(), BackupError> {
 /// All that there is of a shard, and what backups need of it.
 async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(), ArchiveError> {
     let archive = checker.archive.clone();
+    let found_before = checker.findings.len();
     let there: BTreeSet<String> = archive.bases(group).await?.into_iter().collect();
     let needed = cuts.iter().map(|cut| cut.base.clone());
     let mut bases = Vec::new();
@@ -129,12 +130,36 @@ async fn shard(checker: &mut Checker, group: u32, cuts: &[ShardCut]) -> Result<(
         let base = bases.iter().find(|base| base.id == cut.base && base.index < cut.last())?;
         Some((cut.last(), base.index + 1))
     };
-    let Some((upto, next)) = cuts.iter().filter_map(with_base).max() else { return Ok(()) };
-    let ended = if firsts.is_empty() { Some(next) } else { ended };
-    if let Some(ended) = ended.filter(|ended| *ended <= upto) {
-        checker.hole(group, ended, upto + 1);
+    if let Some((upto, next)) = cuts.iter().filter_map(with_base).max() {
+        let ended = if firsts.is_empty() { Some(next) } else { ended };
+        if let Some(ended) = ended.filter(|ended| *ended <= upto) {
+            checker.hole(group, ended, upto + 1);
+        }
+    }
+    // What was found may be why; and a log that is there from its beginning needs no base.
+    if checker.findings.len() == found_before && firsts.first() != Some(&0) {
+        checker.findings.extend(unfinished(&archive, &bases, ended.unwrap_or(0)));
     }
     Ok(())
+}
+
+/// What the last of a shard's bases lacks, where none of them has the log that was written while it was made.
+fn unfinished(archive: &Archive, bases: &[Base], log_ends: u64) -> Option<Finding> {
+    // As a restore chooses: the log behind a base ends where the first gap behind it begins.
+    let mut ends = log_ends;
+    for base in bases.iter().rev() {
+        if base.is_whole(ends) {
+            return None;
+        }
+        ends = base.gap.map_or(ends, |gap| gap.from);
+    }
+    let Base { group, id, index, complete_from, .. } = bases.last()?;
+    let from = log_ends.max(index.saturating_add(1));
+    let why = format!(
+        "entries {from} to {complete_from} of the log of shard {group} were written while its base {id} was made, and no \
+         other base serves: they are gone, or not archived yet"
+    );
+    Some(Finding::missing(&archive.name_of_log(*group, from), why))
 }
 
 fn keep_backup(
