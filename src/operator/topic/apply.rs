@@ -183,15 +183,30 @@ pub(crate) async fn remove(
             Ok(None)
         }
         Err(error) => match error.refusal().map(|refusal| refusal.reason) {
-            Some(Refusal::NotEmpty) => Ok(Some(Plan::NotEmpty(chain(&error)))),
+            Some(Refusal::NotEmpty) => {
+                // Only behind this answer: the topic stays, and the broker has made again what a removal took of it.
+                if has_all_that_it_names(resource, link) {
+                    declare_last_edit(resource, observed, link, context).await;
+                }
+                Ok(Some(Plan::NotEmpty(chain(&error))))
+            }
             Some(Refusal::NotFound) => Ok(None),
             _ => waits(&chain(&error)),
         },
     }
 }
 
-/// Tells the brokers of an edit that they have not heard, of a topic that is to be given up: nobody would later. A queue that was
-/// taken out would stay bound, and partitions be trimmed by the retention of before.
+/// Whether the topic has all queues and partitions of the spec. One that is to be deleted must get no more: they could be
+/// somebody's, and would go with it.
+fn has_all_that_it_names(resource: &Topic, link: &Link) -> bool {
+    let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return false };
+    let (wanted, told) = (declaration(&topic), &view.declaration);
+    wanted.log.map(|log| log.partitions) <= told.log.map(|log| log.partitions)
+        && wanted.queues.iter().all(|queue| told.queues.iter().any(|has| has.name == queue.name))
+}
+
+/// Tells the brokers of an edit that they have not heard, of a topic that is to be given up, or waits to be empty: nobody would
+/// later. A queue that was taken out would stay bound, and partitions be trimmed by the retention of before.
 ///
 /// All of the edit, or nothing: what such a queue got may be meant for another one now, and would go nowhere.
 async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, context: &Context) {
@@ -202,7 +217,7 @@ async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, c
     }
     let outcome = carry_out(resource, &topic, observed, next(&topic, observed), context).await;
     if !matches!(outcome, Plan::Settled { .. }) {
-        tracing::warn!(topic = %topic.name, ?outcome, "a retained topic may stay as it was before its last edit");
+        tracing::warn!(topic = %topic.name, ?outcome, "a topic whose resource is deleted may stay as it was before its last edit");
     }
 }
 
@@ -512,6 +527,42 @@ mod tests {
             assert_eq!(remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap(), None);
             let expected = if is_told { vec![Some(declaration(&topic(&spec(edit)))), None] } else { vec![None] };
             assert_eq!(*calls.lock().unwrap(), expected, "{edit}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_that_waits_to_be_empty_is_told_a_longer_retention_and_takes_nothing_over() {
+        let spec = |fields: &str| format!("{{cluster: orders, {fields}, deletionPolicy: DeleteIfEmpty}}");
+        let (before, longer) = ("partitions: 1, retention: {age: 1h}", "partitions: 1, retention: {age: 30d}");
+        for (edit, refusal, is_told) in [
+            (longer, Refusal::NotEmpty, true),
+            (before, Refusal::NotEmpty, false),
+            (longer, Refusal::Unavailable, false),
+            ("partitions: 1, retention: {age: 1h}, queues: [{name: retained}]", Refusal::NotEmpty, false),
+            ("partitions: 2, retention: {age: 1h}", Refusal::NotEmpty, false),
+        ] {
+            let said = bytes::Bytes::from(serde_json::to_vec(&AdminError::new(refusal, "it stays")).unwrap());
+            let calls = Arc::new(Mutex::new(Vec::new()));
+            let heard = Arc::clone(&calls);
+            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                if call.method == http::Method::GET {
+                    let seen = bytes::Bytes::from_static(br#"{"entry":1}"#);
+                    return Box::pin(std::future::ready(Some((http::StatusCode::OK, seen))));
+                }
+                let declares = call.method == http::Method::PUT;
+                let declared = declares.then(|| serde_json::from_slice::<TopicDeclaration>(&call.body).unwrap());
+                heard.lock().unwrap().push(declared);
+                Box::pin(std::future::ready((!declares).then_some((http::StatusCode::CONFLICT, said.clone()))))
+            });
+            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+            let link = Some(Link { client, view: Some(Arc::new(topic_view(&topic(&spec(before))))) });
+            let observed = Observed { cluster: formed(), link, ..Observed::default() };
+            let named = topic("{cluster: orders, deletionPolicy: DeleteIfEmpty}");
+            let resource = topic_resource(&spec(edit));
+            let waits = remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap();
+            assert_eq!(matches!(waits, Some(Plan::NotEmpty(_))), refusal == Refusal::NotEmpty, "{waits:?}");
+            let expected = if is_told { vec![None, Some(declaration(&topic(&spec(edit))))] } else { vec![None] };
+            assert_eq!(*calls.lock().unwrap(), expected, "{edit}, {refusal:?}");
         }
     }
 }
