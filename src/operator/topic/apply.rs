@@ -13,6 +13,7 @@ use crate::{
     links::Link,
     topic::{
         dereference::{Observed, left_behind},
+        farewell::farewell,
         heirs::Heirs,
         plan::{Declare, Plan, declaration, next},
     },
@@ -171,14 +172,7 @@ pub(crate) async fn remove(
     {
         Ok(()) => {
             context.links.learn(topic, None);
-            let (reason, note) = if delete {
-                ("TopicRemoved", format!("topic {} is gone from cluster {}", topic.name, topic.cluster))
-            } else {
-                (
-                    "TopicRetained",
-                    format!("topic {} stays in cluster {}, and belongs to nobody", topic.name, topic.cluster),
-                )
-            };
+            let (reason, note) = farewell(topic, observed, delete);
             context.tell(resource, EventType::Normal, reason, "Remove", note).await;
             Ok(None)
         }

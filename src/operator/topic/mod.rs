@@ -2,6 +2,7 @@
 
 mod apply;
 mod dereference;
+mod farewell;
 mod heirs;
 mod namespaces;
 mod plan;
