@@ -15,7 +15,7 @@ use crate::{
         dereference::Observed,
         links::UserLink,
         orphans::lost_owner,
-        plan::{Declare, Plan, Why, only_password},
+        plan::{Declare, Plan, Why, has_it, only_password},
     },
 };
 
@@ -120,13 +120,16 @@ fn removal(user: &CheckedUser, owner: &str, delete: bool) -> UserRemoval {
     UserRemoval { name: user.name.clone(), owner_uid: owner.to_owned(), delete }
 }
 
+fn owner_that_is_gone(observed: &Observed) -> Option<String> {
+    lost_owner(observed.view.as_ref()?, |uid| observed.living.iter().any(|it| it == uid))
+}
+
 async fn remove_user(user: &CheckedUser, observed: &Observed, link: &UserLink, delete: bool) -> Result<(), CallError> {
     // Where this resource was to take it over and has not, a removal in its name alone would do nothing, and be a success. It is
     // never given up in the name of another: the password of that one would count for ever.
     if delete
         && observed.older.is_none()
-        && let Some(view) = &observed.view
-        && let Some(lost) = lost_owner(view, |uid| observed.living.iter().any(|it| it == uid))
+        && let Some(lost) = owner_that_is_gone(observed)
     {
         link.client.remove_user(&removal(user, &lost, true)).await?;
     }
@@ -160,13 +163,32 @@ pub(crate) async fn remove(
     if let Err(error) = outcome {
         return waits(&chain(&error));
     }
+    let (reason, note) = farewell(user, observed, delete);
+    context.tell(resource, EventType::Normal, reason, "Remove", note).await;
+    None
+}
+
+/// The reason and the note of the event for a resource that goes. A removal of what is not its own does nothing, and is answered as
+/// any other: only what was seen before tells them apart.
+fn farewell(user: &CheckedUser, observed: &Observed, delete: bool) -> (&'static str, String) {
     let (name, cluster) = (&user.name, &user.cluster);
-    let (reason, note) = match delete {
+    let not_owned =
+        |fate: &str| ("UserNotOwned", format!("user {name} of cluster {cluster} was not this User's: {fate}"));
+    let is_anothers = observed.view.is_some() && !has_it(user, observed);
+    if is_anothers && owner_that_is_gone(observed).is_none() {
+        return not_owned("it stays as it is, with its connections, and who could log in still can");
+    }
+    if is_anothers && (!delete || observed.older.is_some()) {
+        return not_owned("its own User is gone, and it is removed within half an hour");
+    }
+    let (reason, mut note) = match delete {
         true => ("UserRemoved", format!("user {name} is gone from cluster {cluster}, and its connections are closed")),
         false => ("UserRetained", format!("user {name} stays in cluster {cluster}, and belongs to nobody")),
     };
-    context.tell(resource, EventType::Normal, reason, "Remove", note).await;
-    None
+    if observed.link.as_ref().is_some_and(|link| link.has_too_many) {
+        note.push_str(", if it was this User's: the cluster has more users than the operator reads");
+    }
+    (reason, note)
 }
 
 #[cfg(test)]
@@ -264,6 +286,9 @@ mod tests {
             // A broker heeds only what is in the name of the owner.
             let heeded = told.lock().unwrap().iter().find(|it| it.owner_uid == owner).map(|it| it.delete);
             assert_eq!(heeded, is_removed.then_some(true), "{policy}, of '{owner}' at {version}, {older:?}");
+            let (reason, note) = farewell(&user(&spec), &observed, policy == "Delete");
+            assert_eq!(reason, if is_removed { "UserRemoved" } else { "UserNotOwned" }, "{note}");
+            assert_eq!(note.contains("it stays"), !is_removed && owner != "gone", "{note}");
         }
     }
 }
