@@ -42,7 +42,7 @@ pub(crate) async fn open_when_free(settings: &Settings) -> Result<Opened, StartE
         let to_open = settings.clone();
         let opened = task::blocking(move || open(&to_open)).await;
         match opened.map_err(|error| StartError::Directory { directory, source: io::Error::other(error) })? {
-            Err(StartError::Store(error)) if error.is_in_use() && Instant::now() < until => {
+            Err(error) if error.is_in_use() && Instant::now() < until => {
                 if !std::mem::replace(&mut told, true) {
                     let directory = settings.directory.display();
                     tracing::warn!(%directory, "another process has the data open; waits until it has ended");

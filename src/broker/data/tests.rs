@@ -316,6 +316,24 @@ async fn a_start_waits_until_another_process_has_ended() {
     assert!(matches!(refused, StartError::Store(error) if error.is_in_use()), "not for ever");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_start_waits_for_a_process_that_has_noted_damage_and_sets_the_data_aside_then() {
+    let disk = SimulatedDisk::new(1);
+    node(&disk, 3);
+    let path = Path::new(DIRECTORY).join("journal");
+    let other = Journal::open(Arc::new(disk.clone()), &path, OPTIONS, &mut |_| Ok(())).unwrap();
+    let damage = ferrymq_replication::Damage { path: segment(1), offset: 64, problem: "damaged".into() };
+    Record::found(Path::new(DIRECTORY), &damage, None).write(&disk, Path::new(DIRECTORY)).unwrap();
+    let settings = settings(&disk);
+    let mut opening = Box::pin(open_when_free(&settings));
+    assert!(tokio::time::timeout(Duration::from_secs(30), &mut opening).await.is_err(), "it is in use");
+    assert_eq!(record(&disk).unwrap().state, State::Found, "nothing is moved meanwhile");
+    other.close();
+    let opened = opening.await.unwrap();
+    assert_ne!(opened.identity.uuid, "old");
+    assert_eq!(opened.damage.unwrap().sets.len(), 1);
+}
+
 #[test]
 fn no_start_has_the_number_of_one_that_only_the_others_remember() {
     let disk = SimulatedDisk::new(1);

@@ -133,6 +133,15 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Another process has the journal open, as one that has noted damage and has not ended yet.
+    pub(crate) fn is_in_use(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_in_use(),
+            Self::SetAside(SetAsideError::Journal(ferrymq_journal::OpenError::Locked { .. })) => true,
+            _ => false,
+        }
+    }
+
     /// What the disk no longer has as it was written, where that is why.
     pub(crate) fn damage(&self) -> Option<Damage> {
         match self {
