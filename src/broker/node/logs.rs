@@ -9,16 +9,9 @@ use bytes::Bytes;
 use ferrymq_core::{LogPosition, Refusal};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
-use tokio::{
-    sync::oneshot::{self, error::TryRecvError},
-    time::timeout,
-};
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::{
-    Inner, QueuePlace,
-    distant_reads::DistantRead,
-    requests::{ATTEMPT, LONGEST_ANSWER},
-};
+use super::{Inner, QueuePlace, distant_reads::DistantRead, requests::LONGEST_ANSWER};
 use crate::{
     catalogue::Retention,
     link::{Call, Reply, encode},
@@ -74,16 +67,8 @@ impl Inner {
         if !depends_on_end {
             return Some(found);
         }
-        // It would wait for a majority in vain, and keep one of the requests of a link.
-        if !replica.takes_upkeep() {
-            return None;
-        }
-        // Who is cut off takes itself for the leader until it hears of another one, and the log may have grown there.
-        let catch_up = async {
-            let index = replica.group.committed_now().await.ok()?;
-            replica.group.wait_until_applied(index).await.ok()
-        };
-        timeout(ATTEMPT, catch_up).await.ok().flatten()?;
+        // Another one may lead by now, and the log may have grown there.
+        replica.catch_up().await?;
         // One that was deleted meanwhile looks like one that is empty.
         find().filter(|_| !self.is_gone(shard, queue))
     }

@@ -45,6 +45,12 @@ impl Inner {
     ) -> Option<(u64, Option<(u64, u64)>)> {
         let replica = self.replica(shard)?;
         let mut purge = replica.group.machine().purge(queue, numbers)?;
+        if !purge.goes_on() {
+            // A leader that was replaced does not know of what its successor has confirmed. Not by an entry: programs that purge
+            // an empty queue again and again would use up the last room of a disk.
+            replica.catch_up().await?;
+            purge = replica.group.machine().purge(queue, numbers)?;
+        }
         let Some(queue) = QueueId::new(queue) else { return Some((0, None)) };
         if purge.goes_on() {
             replica.prove_majority().await?;
@@ -88,13 +94,19 @@ mod tests {
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
     use ferrymq_queue::{CommandWriter, Request, encode_request};
     use ferrymq_replication::{Applied, Machine as _};
+    use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::{leader, until_put};
+    use crate::node::fixture::{leader, leader_with, settings, until_put};
 
     async fn leader_with_message() -> (Arc<Inner>, QueuePlace) {
         let (node, queue, term) = leader().await;
+        enqueue(&node, &queue, term);
+        (node, queue)
+    }
+
+    fn enqueue(node: &Inner, queue: &QueuePlace, term: u64) {
         let message = Message {
             exchange: ExchangeName::default_exchange(),
             routing_key: RoutingKey::new("q").unwrap(),
@@ -106,7 +118,25 @@ mod tests {
         encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
         let replica = node.replica(queue.shard).unwrap();
         replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
-        (node, queue)
+    }
+
+    #[tokio::test]
+    async fn a_leader_that_finds_nothing_to_purge_catches_up_and_looks_again() {
+        let (node, queue, term) = leader().await;
+        let mut purge = Box::pin(node.purge_here(queue.shard, queue.id.get(), Some(OPEN)));
+        assert_eq!(purge.as_mut().now_or_never(), None, "it may have been replaced");
+        enqueue(&node, &queue, term);
+        assert_eq!(purge.await, Some((0, Some((1, 1)))));
+    }
+
+    #[tokio::test]
+    async fn an_empty_queue_is_purged_on_a_disk_without_room() {
+        let disk = SimulatedDisk::new(1);
+        let (node, queue, _) = leader_with(settings(&disk)).await;
+        disk.cut_writes(u64::MAX);
+        let purged = node.purge_here(queue.shard, queue.id.get(), Some(OPEN)).await;
+        disk.mend();
+        assert_eq!(purged, Some((0, None)));
     }
 
     #[tokio::test]

@@ -82,6 +82,20 @@ impl Replica {
         self.serves().filter(|now| *now == term)
     }
 
+    /// Waits until this replica has applied all that was committed before this call, and writes nothing for that. `None` where it
+    /// does not lead, has paused, or no majority follows it: who is cut off takes itself for the leader until it hears of another.
+    pub(crate) async fn catch_up(&self) -> Option<()> {
+        // It would wait for a majority in vain, and keep one of the requests of a link.
+        if !self.takes_upkeep() {
+            return None;
+        }
+        let applied = async {
+            let index = self.group.committed_now().await.ok()?;
+            self.group.wait_until_applied(index).await.ok()
+        };
+        timeout(PAUSE_AFTER, applied).await.ok().flatten()
+    }
+
     /// Pauses the hand-outs while no majority answers, and resumes them when one does. A leader that is cut off does not hear
     /// that it was replaced: what it has may have been settled elsewhere long ago.
     pub(crate) fn pause_without_majority(&self) {
