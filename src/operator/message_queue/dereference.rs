@@ -152,6 +152,11 @@ impl Observed {
         self.teller.and_then(|ordinal| self.node(ordinal)).is_some_and(|node| node.phase != Phase::Serving)
     }
 
+    /// The view, unless it [may be old](Self::may_view_be_old).
+    pub(crate) fn current_view(&self) -> Option<&ClusterStatus> {
+        self.view.as_ref().filter(|_| !self.may_view_be_old())
+    }
+
     /// How many pods the StatefulSet makes, as far as they can be brokers.
     pub(crate) fn replicas(&self) -> u32 {
         let replicas = self.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.replicas);

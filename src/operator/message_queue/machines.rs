@@ -136,7 +136,7 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
         return wait(format!("it is not given up before {} serves", absent.join(", ")), false);
     }
     // An old view may lack this broker, or the shards that need it. One beyond `replicas` gives it where no other one tells.
-    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    let view = observed.current_view();
     let Some(view) = view.filter(|view| view.catalogue_leader.is_some()) else {
         return wait("it is not given up before brokers say how the shards are".to_owned(), false);
     };

@@ -183,7 +183,7 @@ pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
         away.push(ordinal);
         !majority::lost_without(view, &away).is_empty()
     };
-    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    let view = observed.current_view();
     loses_volume(observed, ordinal) && view.is_none_or(is_needed)
 }
 

@@ -152,7 +152,7 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
     let away: Vec<u32> = (0..there).filter(goes).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
-    let view = observed.view.as_ref().filter(|_| !observed.may_view_be_old());
+    let view = observed.current_view();
     if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
         return None;
     }
