@@ -124,7 +124,7 @@ pub(crate) fn message(
     let properties = if scan.none {
         Properties::default()
     } else {
-        Properties { format: PropertyFormat::Amqp091, bytes: properties }
+        Properties { format: PropertyFormat::Amqp091, bytes: codec::respelled(properties, &scan) }
     };
     let exchange = ExchangeName::new(publish.exchange)?;
     let routing_key = RoutingKey::new(publish.routing_key)?;
@@ -168,6 +168,37 @@ mod tests {
         out.put_u16(1 << 13);
         Table::default().with(name, value).write(&mut Writer::new(&mut out));
         out.freeze()
+    }
+
+    /// The properties that a message with these is stored with.
+    fn stored(properties: Bytes) -> Bytes {
+        message(BasicPublish::default(), properties, Bytes::new(), "guest").unwrap().0.properties.bytes
+    }
+
+    #[test]
+    fn a_large_number_gets_the_type_that_all_clients_read_however_deep_it_lies() {
+        let around = |number: Value| {
+            let list = Value::Array(vec![number.clone(), Table::default().with("L", number.clone()).into()]);
+            let headers = Table::default().with("L", number).with("text", "LLL").with("list", list);
+            // A content type before the headers, and a priority behind them.
+            let mut out = BytesMut::from(&b"\xa8\x00\x01L"[..]);
+            headers.write(&mut Writer::new(&mut out));
+            out.put_u8(b'L');
+            out.freeze()
+        };
+        for number in [0, 1 << 31, i64::from_be_bytes(*b"LLLLLLLL"), i64::MAX] {
+            assert_eq!(stored(around(Value::U64(number.cast_unsigned()))), around(Value::I64(number)));
+        }
+    }
+
+    #[test]
+    fn headers_that_a_client_would_read_otherwise_with_another_type_are_neither_changed_nor_copied() {
+        let negative = [-1, i64::MIN].map(|number: i64| Value::U64(number.cast_unsigned()));
+        for value in negative.into_iter().chain([Value::U8(1), Value::U16(1), Value::U32(1), Value::I64(-1)]) {
+            let sent = with("L", value);
+            let kept = stored(sent.clone());
+            assert_eq!((&kept, kept.as_ptr()), (&sent, sent.as_ptr()));
+        }
     }
 
     #[test]

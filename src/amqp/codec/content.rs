@@ -48,6 +48,8 @@ pub struct PropertyScan {
     pub copies: bool,
     /// A header names the partition that it is to go to: [`PARTITION_HEADER`].
     pub partition: bool,
+    /// Where headers have a type that is to be written otherwise: see [`respelled`].
+    pub to_respell: Vec<usize>,
 }
 
 /// The header that names the partition of a topic that a message is to go to, counted from 0.
@@ -68,7 +70,8 @@ const USER_ID: u16 = 1 << 4;
 const APP_ID: u16 = 1 << 3;
 const CLUSTER_ID: u16 = 1 << 2;
 
-/// Checks that properties are well formed, so that no consumer is handed what it cannot read, and allocates nothing.
+/// Checks that properties are well formed, so that no consumer is handed malformed ones. Allocates only for
+/// [`PropertyScan::to_respell`].
 ///
 /// # Errors
 ///
@@ -88,10 +91,11 @@ pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> 
     step_over(&mut reader, CONTENT_TYPE)?;
     step_over(&mut reader, CONTENT_ENCODING)?;
     if flags & HEADERS != 0 {
-        scan_table(&mut reader, &mut |name| {
+        let mut each = |name: &[u8]| {
             scan.copies |= name == b"CC" || name == b"BCC";
             scan.partition |= name == PARTITION_HEADER.as_bytes();
-        })?;
+        };
+        scan_table(&mut reader, &mut each, &mut |place| scan.to_respell.push(place))?;
     }
     if flags & DELIVERY_MODE != 0 {
         reader.u8()?;
@@ -115,6 +119,24 @@ pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> 
     step_over(&mut reader, CLUSTER_ID)?;
     reader.finish()?;
     Ok(scan)
+}
+
+/// Properties with the type `l` for the `L` that their `scan` has found; not copied where it found none.
+///
+/// py-amqp writes `L` for what does not fit 32 bits, and RabbitMQ reads it as `l`. The clients for Java, Go, Node and .NET do
+/// not know it, and lose their connection each time that they get the message.
+#[must_use]
+pub fn respelled(properties: Bytes, scan: &PropertyScan) -> Bytes {
+    if scan.to_respell.is_empty() {
+        return properties;
+    }
+    let mut copy = properties.to_vec();
+    for &place in &scan.to_respell {
+        if let Some(kind) = copy.get_mut(place) {
+            *kind = b'l';
+        }
+    }
+    copy.into()
 }
 
 fn step_over(reader: &mut Reader<'_>, is_there: bool) -> Result<(), DecodeError> {
@@ -170,7 +192,7 @@ pub fn with_header(properties: &Bytes, name: &str, value: u64) -> Result<BytesMu
     writer.with_length(|writer| {
         while entries.left() > 0 && wrong.is_ok() {
             let from = headers.len() - entries.left();
-            match scan_entry(&mut entries) {
+            match scan_entry(&mut entries, &mut |_| {}) {
                 Ok(known) if known == name.as_bytes() => {}
                 Ok(_) => writer.raw(headers.get(from..headers.len() - entries.left()).unwrap_or_default()),
                 Err(error) => wrong = Err(error),

@@ -29,6 +29,11 @@ impl<'a> Reader<'a> {
         self.end - self.at
     }
 
+    /// Bytes read so far.
+    pub(crate) fn place(&self) -> usize {
+        self.at
+    }
+
     /// Steps over so many bytes and gives them.
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         self.next_bit = 8;

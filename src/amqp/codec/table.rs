@@ -233,7 +233,7 @@ impl Table {
             if reader.take(length.into())? == name.as_bytes() {
                 return Value::read(&mut reader, 1).map(Some);
             }
-            scan_value(&mut reader, 1)?;
+            scan_value(&mut reader, 1, &mut |_| {})?;
         }
         Ok(None)
     }
@@ -272,33 +272,46 @@ fn deeper(depth: usize) -> Result<usize, DecodeError> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(DecodeError::TooDeep) }
 }
 
-/// Walks over a table without keeping any of it, and tells of each name at its top.
-pub(crate) fn scan_table(reader: &mut Reader<'_>, each: &mut dyn FnMut(&[u8])) -> Result<(), DecodeError> {
+/// Walks over a table without keeping any of it, and tells of each name at its top. For `respell` see [`scan_entry`].
+pub(crate) fn scan_table(
+    reader: &mut Reader<'_>,
+    each: &mut dyn FnMut(&[u8]),
+    respell: &mut dyn FnMut(usize),
+) -> Result<(), DecodeError> {
     let length = reader.u32()?;
     let outer = reader.narrow(usize::try_from(length).unwrap_or(usize::MAX))?;
     while reader.left() > 0 {
-        each(scan_entry(reader)?);
+        each(scan_entry(reader, respell)?);
     }
     reader.widen(outer);
     Ok(())
 }
 
-/// Walks over one name and its value, and gives the name.
-pub(crate) fn scan_entry<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
+/// Walks over one name and its value, and gives the name. `respell` is told the place of each type `L`, however deep, whose
+/// number is the same as an `l` for every client.
+pub(crate) fn scan_entry<'a>(reader: &mut Reader<'a>, respell: &mut dyn FnMut(usize)) -> Result<&'a [u8], DecodeError> {
     let length = reader.u8()?;
     let name = reader.take(length.into())?;
-    scan_value(reader, 1)?;
+    scan_value(reader, 1, respell)?;
     Ok(name)
 }
 
-fn scan_value(reader: &mut Reader<'_>, depth: usize) -> Result<(), DecodeError> {
+fn scan_value(reader: &mut Reader<'_>, depth: usize, respell: &mut dyn FnMut(usize)) -> Result<(), DecodeError> {
+    let place = reader.place();
     let bytes = match reader.u8()? {
         b'V' => 0,
         b't' | b'b' | b'B' => 1,
         b's' | b'u' => 2,
         b'I' | b'i' | b'f' => 4,
         b'D' => 5,
-        b'l' | b'L' | b'd' | b'T' => 8,
+        b'l' | b'd' | b'T' => 8,
+        b'L' => {
+            // py-amqp before 5.4 and pika before 1.4 read `l` without a sign: they would get another number, and not know.
+            if reader.u64()?.cast_signed() >= 0 {
+                respell(place);
+            }
+            0
+        }
         b'S' | b'x' => usize::try_from(reader.u32()?).unwrap_or(usize::MAX),
         kind @ (b'A' | b'F') => {
             let depth = deeper(depth)?;
@@ -309,7 +322,7 @@ fn scan_value(reader: &mut Reader<'_>, depth: usize) -> Result<(), DecodeError> 
                     let length = reader.u8()?;
                     reader.take(length.into())?;
                 }
-                scan_value(reader, depth)?;
+                scan_value(reader, depth, respell)?;
             }
             reader.widen(outer);
             0

@@ -3,6 +3,7 @@
 import datetime
 import decimal
 
+import amqp
 import pika
 from pika.exceptions import UnroutableError
 
@@ -193,6 +194,31 @@ def every_property_comes_back_as_it_was(broker):
     (method, properties, _), = inbox.got
     expect(properties, sent, "properties")
     expect((method.exchange, method.routing_key, method.redelivered), ("", queue, False), "how it was delivered")
+
+
+@check
+def large_numbers_in_headers_of_py_amqp_stay_the_same_numbers(broker):
+    """py-amqp writes them with the type `L`, which the broker may change."""
+    channel = broker.channel()
+    queue = broker.queue(channel)
+    numbers = [2**31, 2**63 - 1, -(2**31), -(2**63)]
+    headers = {"large": 2**40, "negative": -(2**40), "list": numbers, "table": {"inner": numbers}}
+    credentials = broker.parameters.credentials
+    host, port = broker.address
+    with amqp.Connection(
+        f"{host}:{port}",
+        userid=credentials.username,
+        password=credentials.password,
+        virtual_host=broker.parameters.virtual_host,
+        confirm_publish=True,
+        connect_timeout=10,
+    ) as connection:
+        other = connection.channel()
+        for _ in range(2):
+            other.basic_publish(amqp.Message("x", application_headers=headers), routing_key=queue)
+        expect(other.basic_get(queue, no_ack=True).headers, headers, "headers as py-amqp reads them")
+    _, properties, _ = channel.basic_get(queue, auto_ack=True)
+    expect(properties.headers, headers, "headers as pika reads them")
 
 
 @check
