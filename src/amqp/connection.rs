@@ -21,9 +21,6 @@ use crate::{
 
 /// How long a client may take to let go after it was told to.
 const FAREWELL: Duration = Duration::from_secs(5);
-/// What `connection.close` and `connection.close-ok` begin with: their class and their number.
-const CLOSE: [u8; 4] = [0, 10, 0, 50];
-const CLOSE_OK: [u8; 4] = [0, 10, 0, 51];
 
 /// Serves one client until one of the two closes the connection, or `shutdown` becomes true: then the client is told,
 /// and let go. What goes wrong is logged here.
@@ -133,11 +130,11 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
         match wire.next_frame(frame_max) {
             Ok(Some(frame)) if (frame.kind, frame.channel) == (FrameKind::Method, 0) => {
                 // Nothing is decoded, and one close answered: a stranger could have much work done with few bytes.
-                if frame.payload.starts_with(&CLOSE_OK) {
+                if frame.payload.starts_with(&ConnectionCloseOk::PREFIX) {
                     break;
                 }
                 // Both closed at a time.
-                if frame.payload.starts_with(&CLOSE) && !is_answered {
+                if frame.payload.starts_with(&ConnectionClose::PREFIX) && !is_answered {
                     is_answered = true;
                     wire.output.method(0, ConnectionCloseOk {});
                     wire.flush().await?;

@@ -96,6 +96,14 @@ macro_rules! methods {
                 $(pub $field: $type,)*
             }
 
+            impl $method {
+                /// What the payload of its frame begins with: its class and its number there.
+                pub const PREFIX: [u8; 4] = {
+                    let (class, number) = (u16::to_be_bytes($class), u16::to_be_bytes($number));
+                    [class[0], class[1], number[0], number[1]]
+                };
+            }
+
             impl From<$method> for Method {
                 fn from(method: $method) -> Self {
                     Self::$method(method)

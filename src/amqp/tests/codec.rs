@@ -265,6 +265,14 @@ fn a_frame_is_waited_for_and_one_that_is_too_large_is_not() {
 }
 
 #[test]
+fn a_method_begins_with_its_prefix() {
+    let mut out = BytesMut::new();
+    Method::from(codec::ConnectionClose::default()).encode(&mut out);
+    assert!(out.starts_with(&codec::ConnectionClose::PREFIX));
+    assert!(!out.starts_with(&codec::ConnectionCloseOk::PREFIX));
+}
+
+#[test]
 fn a_deep_table_costs_no_stack() {
     let mut entries: Vec<u8> = Vec::new();
     for _ in 0..20_000 {
