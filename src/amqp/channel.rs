@@ -11,7 +11,7 @@ use ferrymq_core::{ByteString, ConsumerId, Delivery, Event, QueueName, Share, is
 
 use crate::{
     body::Body,
-    codec::{BasicPublish, Frame, FrameKind, Method},
+    codec::{BasicCancel, BasicPublish, ChannelClose, Frame, FrameKind, Method},
     confirms::Confirms,
     counts::OpenChannel,
     held::Held,
@@ -23,10 +23,6 @@ use crate::{
 
 /// What a frame that waits takes beyond its payload.
 pub(crate) const FRAME_OVERHEAD: usize = 64;
-/// What the payload of `channel.close` begins with: its class and its number.
-const CLOSE: [u8; 4] = [0, 20, 0, 40];
-/// The same, of `basic.cancel`.
-const CANCEL: [u8; 4] = [0, 60, 0, 30];
 /// Messages that a connection may have begun without memory of the budget for their properties.
 const UNCOUNTED: usize = 16;
 
@@ -154,8 +150,8 @@ impl Channel {
 
     /// Notes what a method will end that waits behind a request.
     fn foresee(&mut self, method: &Bytes) {
-        self.is_abandoned |= method.starts_with(&CLOSE);
-        if method.starts_with(&CANCEL)
+        self.is_abandoned |= method.starts_with(&ChannelClose::PREFIX);
+        if method.starts_with(&BasicCancel::PREFIX)
             && let Ok(Method::BasicCancel(cancel)) = Method::decode(method)
             && let Some(id) = self.by_tag.get(&cancel.consumer_tag)
             && let Some(consumer) = self.consumers.get_mut(id)
@@ -289,14 +285,18 @@ impl Channels {
     /// Whether a `channel.close` waits at this number.
     pub(crate) fn has_close_behind(&self, number: u16) -> bool {
         let Some(slot) = self.slots.get(number) else { return false };
-        slot.behind.iter().any(|frame| frame.kind == FrameKind::Method && frame.payload.starts_with(&CLOSE))
+        slot.behind
+            .iter()
+            .any(|frame| frame.kind == FrameKind::Method && frame.payload.starts_with(&ChannelClose::PREFIX))
     }
 
     /// Whether a `basic.cancel` of this tag waits at this number. Nothing is decoded: thousands of frames may wait.
     pub(crate) fn has_cancel_behind(&self, number: u16, tag: &str) -> bool {
         // The tag stands between its length and `nowait`.
-        let cancels =
-            |method: &[u8]| matches!(method.strip_prefix(&CANCEL), Some([_, named @ .., _]) if named == tag.as_bytes());
+        let cancels = |method: &[u8]| {
+            let fields = method.strip_prefix(&BasicCancel::PREFIX);
+            matches!(fields, Some([_, named @ .., _]) if named == tag.as_bytes())
+        };
         let Some(slot) = self.slots.get(number) else { return false };
         slot.behind.iter().any(|frame| frame.kind == FrameKind::Method && cancels(&frame.payload))
     }
