@@ -1,10 +1,13 @@
 //! Requests of all nodes for a shard that this one leads, put together into entries: what gathers while the last entries
 //! are on their way makes the next one. A lone request never waits.
+//!
+//! A leader refuses entries while its lease has run out, or it hands over. They are proposed again for as long as it leads: their
+//! nodes see no change, and take silence about a large request for a slow link.
 
 use std::{
     collections::HashSet,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
 
@@ -14,7 +17,7 @@ use ferrymq_replication::{Group, NodeId, ProposeError, task};
 use futures::future::BoxFuture;
 use tokio::{
     sync::{Notify, Semaphore},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::ShardState;
@@ -25,6 +28,8 @@ const ENTRY_BYTES: usize = 2 << 20;
 const ENTRIES_UNDER_WAY: usize = 3;
 /// How long the request that comes before all others may take before it is written again.
 const FIRST_WITHIN: Duration = Duration::from_secs(15);
+/// How long it is until an entry that was refused is proposed again.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// A node, and which of its runs.
 type NodeRun = (NodeId, u64);
@@ -36,6 +41,8 @@ type Asked = (NodeRun, u64);
 pub(crate) struct Intake {
     state: Mutex<State>,
     arrived: Notify,
+    /// Held for an entry that was refused, until it is known what became of it. Others that were refused wait in turn.
+    refused: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
@@ -97,8 +104,10 @@ impl Intake {
             first = None;
             loop {
                 let Ok(permit) = under_way.clone().acquire_owned().await else { return };
+                self.behind_refused().await;
                 let Some((requests, entry)) = self.next_entry() else { break };
-                let proposed = group.propose(entry.freeze()).await;
+                let entry = entry.freeze();
+                let proposed = group.propose(entry.clone()).await;
                 if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
                     tracing::error!(shard = group.id(), %error, "requests are not written");
                 }
@@ -108,8 +117,13 @@ impl Intake {
                     continue;
                 };
                 let (this, answers, shard) = (self.clone(), answers.clone(), group.id());
+                let group = Arc::downgrade(&group);
                 task::spawn(async move {
-                    let applied = pending.applied().await;
+                    let mut applied = pending.applied().await;
+                    if matches!(applied, Err(ProposeError::NotLeader)) {
+                        let _turn = this.refused.lock().await;
+                        applied = propose_while_leading(&group, entry).await;
+                    }
                     this.ended(&requests);
                     drop(permit);
                     if let Ok((_, reply)) = applied {
@@ -117,6 +131,13 @@ impl Intake {
                     }
                 });
             }
+        }
+    }
+
+    /// Waits for all entries that were refused: one that overtook them would be written in vain, and its requests sent again.
+    async fn behind_refused(&self) {
+        while self.refused.try_lock().is_err() {
+            drop(self.refused.lock().await);
         }
     }
 
@@ -140,12 +161,25 @@ impl Intake {
     }
 }
 
+/// Proposes an entry until it is applied, or this replica leads no more: nodes send all again to whoever leads next. One that is
+/// in the log already does no harm, as the shard takes each request once.
+async fn propose_while_leading(group: &Weak<Group<ShardState>>, entry: Bytes) -> Result<(u64, Bytes), ProposeError> {
+    loop {
+        let leading = group.upgrade().filter(|group| group.leadership().borrow().leading);
+        let pending = leading.ok_or(ProposeError::NotLeader)?.propose(entry.clone()).await?;
+        match pending.applied().await {
+            Err(ProposeError::NotLeader) => sleep(PAUSE).await,
+            applied => return applied,
+        }
+    }
+}
+
 /// Writes a request as an entry of its own; gives whether that was applied.
-async fn commit(group: &Group<ShardState>, request: &Request) -> bool {
+async fn commit(group: &Arc<Group<ShardState>>, request: &Request) -> bool {
     let mut entry = BytesMut::new();
     encode_request(request, &mut entry);
-    let applied = async { group.propose(entry.freeze()).await.ok()?.applied().await.ok() };
-    matches!(timeout(FIRST_WITHIN, applied).await, Ok(Some(_)))
+    let group = Arc::downgrade(group);
+    matches!(timeout(FIRST_WITHIN, propose_while_leading(&group, entry.freeze())).await, Ok(Ok(_)))
 }
 
 fn asked(request: &Request) -> Asked {
@@ -168,7 +202,124 @@ fn answer(reply: Bytes, requests: Vec<Asked>, shard: u32, answers: &dyn Answers)
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        collections::BTreeSet,
+        sync::atomic::{AtomicBool, Ordering},
+    };
+
+    use ferrymq_queue::{ConsumerKey, QueueId};
+    use ferrymq_replication::{Lane, Timing, Transport, TransportError};
+    use ferrymq_testkit::SimulatedDisk;
+    use tokio::{sync::mpsc, task::yield_now};
+
     use super::*;
+    use crate::{
+        data,
+        node::fixture,
+        shard::{Handed, Outlet},
+    };
+
+    /// The way to the only other replica, where there is one.
+    #[derive(Default)]
+    struct Way {
+        to: Option<Arc<Group<ShardState>>>,
+        is_cut: AtomicBool,
+    }
+
+    impl Transport for Way {
+        fn call(
+            &self,
+            node: NodeId,
+            _: Lane,
+            _: u32,
+            request: Bytes,
+            _: Duration,
+        ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+            Box::pin(async move {
+                let answer = match &self.to {
+                    Some(to) if !self.is_cut.load(Ordering::Relaxed) => to.handle(request).await,
+                    _ => Err("it is cut off".to_owned()),
+                };
+                answer.map_err(|reason| TransportError::Failed { node, reason })
+            })
+        }
+    }
+
+    struct NoConsumers;
+
+    impl Outlet for NoConsumers {
+        fn deliver(&self, _: u32, _: u64, _: ConsumerKey, _: QueueId, _: Handed) {}
+
+        fn read(&self, _: u32, _: u64, _: Vec<u64>) {}
+
+        fn gone(&self, _: ConsumerKey) {}
+
+        fn deserted(&self, _: u32, _: u64, _: QueueId) {}
+    }
+
+    /// A node that sends nothing again.
+    struct Answered(mpsc::UnboundedSender<(u64, Outcome)>);
+
+    impl Answers for Answered {
+        fn answer(&self, _: u32, _: NodeRun, outcomes: Vec<(u64, Outcome)>) {
+            outcomes.into_iter().for_each(|outcome| self.0.send(outcome).unwrap());
+        }
+
+        fn until_begun(&self, _: u32) -> BoxFuture<'_, ()> {
+            Box::pin(async {})
+        }
+
+        fn first_request(&self, _: u32) -> Option<Request> {
+            None
+        }
+    }
+
+    async fn replica(node: NodeId, way: Arc<Way>, timing: Timing) -> Arc<Group<ShardState>> {
+        let settings = fixture::settings(&SimulatedDisk::new(node));
+        let store = Arc::new(data::open_when_free(&settings).await.unwrap().store);
+        let machine = Arc::new(Mutex::new(ShardState::new(1, Arc::new(NoConsumers), None)));
+        Group::open(1, node, store, way, machine, timing).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn what_a_leader_refuses_without_its_lease_takes_effect_in_order_and_is_not_sent_again() {
+        let story = async {
+            let patient = Timing { election: (Duration::from_secs(60), Duration::from_secs(90)), ..Timing::default() };
+            let mirror = replica(2, Arc::default(), patient).await;
+            let way = Arc::new(Way { to: Some(mirror.clone()), ..Way::default() });
+            let leader = replica(1, way.clone(), Timing::default()).await;
+            leader.initialize(BTreeSet::from([1])).await.unwrap();
+            assert!(leader.leadership().wait_for(|now| now.leading).await.is_ok());
+            leader.reconfigure(&BTreeSet::from([1, 2]), &BTreeSet::new()).await.unwrap();
+            let (intake, (answers, mut answered)) = (Arc::new(Intake::default()), mpsc::unbounded_channel());
+            let _running = tokio::spawn(intake.clone().run(leader.clone(), Arc::new(Answered(answers))));
+
+            way.is_cut.store(true, Ordering::Relaxed);
+            while leader.committed_now().await.is_ok() {
+                yield_now().await;
+            }
+            let push = |sequence| intake.push(Request { node: 1, session: 1, sequence, commands: Bytes::new() });
+            push(1);
+            while !intake.state().waiting.is_empty() {
+                yield_now().await;
+            }
+            // This comes behind the request: so that was refused as well.
+            let behind = leader.propose(Bytes::new()).await.unwrap();
+            assert_eq!(behind.applied().await, Err(ProposeError::NotLeader));
+            while intake.refused.try_lock().is_ok() {
+                yield_now().await;
+            }
+            push(2);
+            way.is_cut.store(false, Ordering::Relaxed);
+            for sequence in 1..=2 {
+                assert_eq!(answered.recv().await, Some((sequence, Outcome::Applied)));
+            }
+
+            let not_led = propose_while_leading(&Arc::downgrade(&mirror), Bytes::new()).await;
+            assert_eq!(not_led, Err(ProposeError::NotLeader), "who does not lead keeps nothing");
+        };
+        timeout(Duration::from_secs(30), story).await.unwrap();
+    }
 
     #[test]
     fn a_request_that_is_sent_again_is_written_once_until_it_is_known_what_became_of_it() {
