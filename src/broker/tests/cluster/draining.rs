@@ -125,6 +125,56 @@ async fn a_node_is_emptied_and_filled_again_while_others_restart_and_nothing_is_
     .await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_shard_is_in_all_zones_again_with_all_its_messages_once_the_drain_of_one_is_taken_back() {
+    in_time(async {
+        let mut cluster = Cluster::unformed(5, SEGMENT_BYTES, Archives::default()).await;
+        let mut formation = cluster.formation();
+        for (node, zone) in formation.nodes.iter_mut().zip(["a", "b", "a", "b", "c"]) {
+            node.zone = Some(zone.into());
+        }
+        cluster.node(0).form(formation).await.unwrap();
+        cluster.all_serve().await;
+        cluster.all_healthy().await;
+        // One in each shard.
+        let queues = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
+        let mut client = cluster.client(1).await;
+        for queue in queues {
+            client.declare(queue).await;
+        }
+        let mut confirmed = BTreeSet::new();
+        let mut publish = async |when: &str| {
+            for queue in queues {
+                let body = format!("{queue} {when}");
+                client.publish(queue, &body).await;
+                confirmed.insert(body);
+            }
+            client.all_confirmed().await;
+        };
+        publish("before").await;
+        cluster.node(0).drain(4, true).await.unwrap();
+        cluster.emptied(4).await;
+        publish("in two zones").await;
+        cluster.node(0).drain(4, false).await.unwrap();
+        publish("on the way back").await;
+        cluster.until_it_has(6).await;
+        cluster.all_healthy().await;
+
+        let view = cluster.view(0).await;
+        for shard in &view.shards {
+            let voters = view.nodes.iter().filter(|node| shard.voters.contains(&node.id));
+            let zones: BTreeSet<&str> = voters.filter_map(|node| node.zone.as_deref()).collect();
+            assert_eq!(zones.len(), 3, "{shard:?}");
+        }
+        // Without the first zone, no shard has a majority but with the mirror that came back.
+        for ordinal in [0, 2] {
+            cluster.stop(ordinal).await;
+        }
+        assert_eq!(client.take_all(&queues, confirmed.len()).await, confirmed);
+    })
+    .await;
+}
+
 /// What comes there through the Service while it goes: consumers that nobody can send anything to any more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_consumers_of_a_node_held_that_leaves_the_cluster_comes_to_others_and_marked() {
