@@ -81,7 +81,8 @@ impl Place {
             told: u64::MAX,
         };
         let (mut last_base, mut last_part) = (None, None);
-        for last in archive.bases(id).await?.iter().rev() {
+        let bases = archive.bases(id).await?;
+        for last in bases.iter().rev() {
             let Some(base) = unless_damaged(archive, || archive.base(id, last)).await? else {
                 place.lost_base = true;
                 continue;
@@ -101,7 +102,8 @@ impl Place {
             place.go_on_at(base.index + 1, base.term);
         }
         let ends_with_base = parts.is_empty() && place.term_before > 0;
-        if parts.is_empty() && place.next > 0 && place.term_before == 0 {
+        let (log_from, lacks_term) = (place.next, parts.is_empty() && place.next > 0 && place.term_before == 0);
+        if lacks_term {
             // The log before the base has the term.
             parts = archive.log_from(id, 0).await?;
         }
@@ -114,6 +116,14 @@ impl Place {
             place.until = last_time(part.entries.iter().map(|entry| entry.time));
             last_part = Some(part);
             break;
+        }
+        // Or an earlier base has it, as that of a gap: the log goes on behind that one, and not where it ended before.
+        if lacks_term
+            && (place.next < log_from || last_part.is_none())
+            && let Some(before) = base_at(archive, id, &bases, log_from - 1).await?
+        {
+            place.go_on_at(log_from, before.term);
+            place.is_torn = false;
         }
         let compared =
             place.compare(archive, group, (last_base.as_ref(), ends_with_base), last_part.as_ref(), &parts).await;
@@ -208,6 +218,12 @@ impl Place {
     pub(super) fn is_busy(&self) -> bool {
         self.full_at.is_some_and(|at| at.elapsed() < BUSY)
     }
+}
+
+/// The last of these bases of a group that ends with this entry; none where it is damaged.
+async fn base_at(archive: &Archive, group: u32, bases: &[String], index: u64) -> Result<Option<Base>, ArchiveError> {
+    let Some(id) = bases.iter().rfind(|id| Base::index_in(id).parse::<u64>() == Ok(index)) else { return Ok(None) };
+    unless_damaged(archive, || archive.base(group, id)).await
 }
 
 /// Reads an object; none where it is damaged in the archive, so that nothing can go in its place. What is only damaged on its way

@@ -1,6 +1,7 @@
 //! That there is a gap is told, though the base that ends it takes long.
 
 use super::*;
+use crate::archiving::{fixture::base_at, place};
 
 async fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
@@ -64,6 +65,29 @@ async fn a_gap_is_told_behind_a_base_of_a_backup_that_is_all_that_is_archived() 
         let base = archive.base(7, &archive.bases(7).await.unwrap().pop().unwrap()).await.unwrap();
         assert_eq!(base.gap.map(|gap| gap.from), Some(from), "with its log: {has_log}");
         assert!(archive.open_gap(7, first.index + 1).await.unwrap().is_some(), "with its log: {has_log}");
+        group.stop().await;
+    }
+}
+
+/// A backup's base was finished before any log behind the base before it, and the shard has got another leader since.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_goes_on_behind_the_base_of_a_gap_though_a_later_base_is_the_last() {
+    // Without log, it is the first base of the shard.
+    for has_log in [true, false] {
+        let directory = TempDir::new().unwrap();
+        let group = group_from(&directory, 49).await;
+        have_applied(&group, Bytes::from_static(b"word")).await;
+        let (archive, archiver) = archive_in(&directory);
+        if has_log {
+            let entries = (0..20).map(|time| Entry { term: 1, time, command: Some(Bytes::new()) }).collect();
+            archive.put_log(LogPart { group: 7, first: 0, term_before: 0, entries }).await.unwrap();
+        }
+        let gap = has_log.then_some(ferrymq_archive::Gap { from: 20, complete_until: 19 });
+        archive.put_base(&Base { gap, ..base_at(49) }).await.unwrap();
+        let behind = base::Behind { log_from: Some(50), ..Default::default() };
+        base::write(&archiver.contact, led(&group), behind, |_| ()).await.unwrap();
+        let found = place::Place::find(&archive, &group, led(&group).1).await.unwrap();
+        assert_eq!((found.next, found.term_before), (50, 1), "with log: {has_log}");
         group.stop().await;
     }
 }
