@@ -1,6 +1,8 @@
 //! A client's session: the port that front ends call. How queues are declared is in `session/declaring.rs`, and
-//! exchanges in `session/exchanges.rs`; what publishes keep while they wait, in `session/lists.rs`.
+//! exchanges in `session/exchanges.rs`; how the catalogue is changed, in `session/changing.rs`; what publishes keep while they
+//! wait, in `session/lists.rs`.
 
+mod changing;
 mod declaring;
 mod exchanges;
 mod lists;
@@ -16,23 +18,23 @@ use std::{
 use ferrymq_core::{
     BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeDeclaration, ExchangeName, Gotten,
     Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName, QueueState, Refusal,
-    Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName, Work,
+    Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
 };
 use ferrymq_queue::{Holding, QueueId, decode_message};
 use tokio::{
-    sync::{Semaphore, oneshot},
+    sync::{Mutex, Semaphore, oneshot},
     time::{Instant, timeout_at},
 };
 
 use self::{exchanges::Promised, lists::Lists};
 use crate::{
     access::Access,
-    catalogue::{Answer, BindingRecord, Command, Declared, Owner, QueueRecord, Retention, Routed},
+    catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed},
     counters::Count,
     gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
     link::QueueCounts,
     node::{Deletion, Inner, Only, PATIENCE, QueuePlace},
-    refusal::{refusal_of, unavailable},
+    refusal::unavailable,
     rights::Permission,
 };
 
@@ -60,6 +62,8 @@ pub struct Session {
     heard: AtomicU64,
     /// Of those, the last before this node caught up for it.
     learnt: AtomicU64,
+    /// How often it has added to the catalogue while a disk was short of space.
+    turns_had: Mutex<u32>,
 }
 
 impl Session {
@@ -78,9 +82,23 @@ impl Session {
         let turn = AtomicU32::new(number as u32);
         let memory = node.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
-        let (lists, promised) = (Lists::new(), Promised::default());
-        let session =
-            Self { node, number, host, access, memory, events, publisher, lists, logs, promised, turn, heard, learnt };
+        let (lists, promised, turns_had) = (Lists::new(), Promised::default(), Mutex::new(0));
+        let session = Self {
+            node,
+            number,
+            host,
+            access,
+            memory,
+            events,
+            publisher,
+            lists,
+            logs,
+            promised,
+            turn,
+            heard,
+            learnt,
+            turns_had,
+        };
         if !session.access.is_valid(&session.node) {
             // It went after it was looked up, and before the session could be told.
             let user = &identity.user;
@@ -137,13 +155,6 @@ impl Session {
         Ok((record, place))
     }
 
-    async fn change(&self, command: Command) -> Result<Answer, Refusal> {
-        match self.node.change_for_client(command).await? {
-            Answer::Denied(why) => Err(refusal_of(why, self.host.as_str())),
-            answer => Ok(answer),
-        }
-    }
-
     /// Waits until what this session put into a queue or gave back is there: a client that asks next is to see it.
     async fn see_own(&self, queue: &QueuePlace) -> Result<(), Refusal> {
         self.node.until_taken_effect(queue.shard).await
@@ -161,29 +172,6 @@ impl Session {
             queue: binding.queue.to_string(),
             key: binding.routing_key.to_string(),
         }
-    }
-
-    /// Sets memory aside for what is declared until the catalogue has it. That cannot refuse it by itself: it does the same on
-    /// all nodes, whatever memory each has.
-    async fn room_for(&self, declared: Declared<'_>) -> Result<Share, Refusal> {
-        let (memory, advice) = match declared {
-            Declared::Binding(_) => (&self.node.memory_of_bindings, "bindings; remove some, use shorter patterns"),
-            Declared::Exchange(_) | Declared::Queue(_) => {
-                (&self.node.memory_of_named, "exchanges and queues; delete some")
-            }
-        };
-        let room = || {
-            let mut share = memory.share(Work::Reading);
-            let left = if share.try_take(declared.bytes()) { memory.most().saturating_sub(memory.taken()) } else { 0 };
-            self.node.catalogue(|catalogue| catalogue.has_room_for(self.host.as_str(), declared, left).then_some(share))
-        };
-        if let Some(share) = room()? {
-            return Ok(share);
-        }
-        // It may have been made at another node just now, or others removed.
-        self.node.catch_up().await?;
-        let reason = format!("no memory for more {advice}, or give the brokers more memory");
-        room()?.ok_or(Refusal::Precondition { reason })
     }
 
     fn may(&self, permission: Permission, queue: &QueueName) -> Result<(), Refusal> {
@@ -477,9 +465,7 @@ impl SessionPort for Session {
         if binding.source.is_default() {
             return self.may_change_exchange(&binding.source);
         }
-        let record = self.binding(&binding);
-        let _room = self.room_for(Declared::Binding(&record)).await?;
-        self.bind_to(&binding.source, record).await
+        self.bind_to(&binding.source, self.binding(&binding)).await
     }
 
     async fn unbind(&self, binding: BindingDeclaration) -> Result<(), Refusal> {

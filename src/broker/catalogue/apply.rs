@@ -215,7 +215,7 @@ impl Catalogue {
     }
 
     /// The queue of a binding, where queue and exchange are there.
-    fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
+    pub(super) fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Err(Box::new(no_virtual_host(host))) };
         let not_found = |kind, name: &str| Box::new(denied(Denied::NotFound { kind, name: name.to_owned() }));
         let queue = content.queues.get(&binding.queue).and_then(|queue| QueueId::new(queue.id));
@@ -258,7 +258,7 @@ pub(super) fn exchange_differs(name: &str, wanted: &ExchangeRecord, current: &Ex
     differs(argument, &received, &current)
 }
 
-fn queue_differs(
+pub(super) fn queue_differs(
     name: &str,
     durable: bool,
     auto_delete: bool,

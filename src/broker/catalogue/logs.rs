@@ -182,7 +182,7 @@ impl Catalogue {
         }
     }
 
-    fn log_differs(&self, name: &str, wanted: Retention, current: Option<Retention>) -> Option<Answer> {
+    pub(super) fn log_differs(&self, name: &str, wanted: Retention, current: Option<Retention>) -> Option<Answer> {
         let Some(current) = current else {
             return Some(self.differs(name, "x-queue-type", "stream".to_owned(), "classic".to_owned()));
         };

@@ -6,6 +6,7 @@
 //! | `command.rs` | how it changes, and what it answers |
 //! | `state.rs` | [`Catalogue`]: all of it, and the routing that follows from it |
 //! | `apply.rs` | each command's effect |
+//! | `unchanged.rs` | commands of clients that would have none, and their answers |
 //! | `declared.rs` | the memory that exchanges, queues and bindings take |
 //! | `placement.rs` | which nodes hold which shards, and lead them |
 //! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
@@ -43,6 +44,7 @@ mod state;
 #[cfg(test)]
 mod timing;
 mod topics;
+mod unchanged;
 mod unused;
 mod users;
 

@@ -8,6 +8,7 @@
 //! | `ports.rs` | the node as the port of front ends |
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
+//! | `sparing.rs` | the pace of what clients declare and bind while a disk is short of space |
 //! | `deletion.rs` | the one way in which a queue is deleted |
 //! | `purging.rs` | how a queue is purged, and only once |
 //! | `owned.rs` | the exclusive queues that sessions count on, and the end of a session that has lost one |
@@ -100,6 +101,7 @@ mod restore;
 mod scrubbing;
 mod search;
 mod shard_queues;
+mod sparing;
 mod start;
 mod statistics;
 mod succession;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Session;
 use crate::{
-    catalogue::{Answer, Command, Declared, Retention},
+    catalogue::{Answer, Command, Retention},
     node::{PATIENCE, QueuePlace, Way},
     refusal::unavailable,
     rights::Permission,
@@ -53,7 +53,6 @@ impl Session {
     }
 
     async fn make_queue(&self, name: &QueueName, queue: &QueueDeclaration) -> Result<QueueState, Refusal> {
-        let room = self.room_for(Declared::Queue(name.as_str())).await?;
         let (virtual_host, mirrors) = (self.host.to_string(), queue.mirrors);
         let command = match queue.log {
             Some(log) => {
@@ -71,8 +70,6 @@ impl Session {
         };
         let no_sense = || unavailable("the catalogue gave an answer that makes no sense");
         let Answer::Queue { id, shard, made } = self.change(command).await? else { return Err(no_sense()) };
-        // The catalogue counts it now, and its shard may take long.
-        drop(room);
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
         let place = QueuePlace { virtual_host, name: name.to_string(), shard, id };
         // Also where it was there: a command whose answer was lost is sent again, and finds what it has made.

@@ -14,7 +14,7 @@ use ferrymq_core::{ExchangeDeclaration, ExchangeName, Kind, Refusal};
 
 use super::Session;
 use crate::{
-    catalogue::{BindingRecord, Catalogue, Command, Declared, ExchangeRecord, Owner},
+    catalogue::{BindingRecord, Catalogue, Command, ExchangeRecord, Owner},
     rights::Permission,
 };
 
@@ -82,7 +82,6 @@ impl Session {
                 return Ok(());
             }
         }
-        let _room = self.room_for(Declared::Exchange(name.as_str())).await?;
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
         self.change(Command::DeclareExchange { virtual_host, name, exchange: wanted }).await.map(|_| ())
     }

@@ -1,0 +1,82 @@
+//! How a session changes the catalogue, and spares a disk that is short of space: docs/decisions/0056-changes-on-a-full-disk.md.
+
+use ferrymq_core::{QueueName, Refusal, Share, Work};
+
+use super::Session;
+use crate::{
+    catalogue::{Answer, Command, Declared},
+    refusal::refusal_of,
+};
+
+impl Session {
+    /// Sets memory aside for what is declared until the catalogue has it. That cannot refuse it by itself: it does the same on
+    /// all nodes, whatever memory each has.
+    async fn room_for(&self, declared: Declared<'_>) -> Result<Share, Refusal> {
+        let (memory, advice) = match declared {
+            Declared::Binding(_) => (&self.node.memory_of_bindings, "bindings; remove some, use shorter patterns"),
+            Declared::Exchange(_) | Declared::Queue(_) => {
+                (&self.node.memory_of_named, "exchanges and queues; delete some")
+            }
+        };
+        let room = || {
+            let mut share = memory.share(Work::Reading);
+            let left = if share.try_take(declared.bytes()) { memory.most().saturating_sub(memory.taken()) } else { 0 };
+            self.node.catalogue(|catalogue| catalogue.has_room_for(self.host.as_str(), declared, left).then_some(share))
+        };
+        if let Some(share) = room()? {
+            return Ok(share);
+        }
+        // It may have been made at another node just now, or others removed.
+        self.node.catch_up().await?;
+        let reason = format!("no memory for more {advice}, or give the brokers more memory");
+        room()?.ok_or(Refusal::Precondition { reason })
+    }
+
+    /// Changes the catalogue for the client; what that denies is refused.
+    pub(super) async fn change(&self, command: Command) -> Result<Answer, Refusal> {
+        let spared = if self.node.spares_disks() { self.spare_disks(&command).await? } else { None };
+        let answer = match spared {
+            Some(answer) => answer,
+            None => {
+                // Only now: what waits for its turn would keep the memory from others, who would be refused.
+                let _room = match added_by(&command) {
+                    Some(declared) => Some(self.room_for(declared).await?),
+                    None => None,
+                };
+                self.node.change_for_client(command).await?
+            }
+        };
+        match answer {
+            Answer::Denied(why) => Err(refusal_of(why, self.host.as_str())),
+            answer => Ok(answer),
+        }
+    }
+
+    /// Answers a command that would change nothing; else waits until it may be written.
+    async fn spare_disks(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
+        let unchanged = || self.node.catalogue(|catalogue| catalogue.answer_if_unchanged(command));
+        self.node.catch_up().await?;
+        let answer = unchanged()?;
+        // No more can be removed than there is, and than is added.
+        if answer.is_some() || added_by(command).is_none() {
+            return Ok(answer);
+        }
+        self.node.until_turn_to_add(&self.turns_had).await;
+        // That may have taken long: another client may have made the same, or have a queue of this name for itself by now.
+        self.node.catch_up().await?;
+        if let Command::Bind { binding, .. } = command {
+            self.known_queue(&QueueName::new(binding.queue.clone())?)?;
+        }
+        unchanged()
+    }
+}
+
+/// What a client's command has the catalogue keep, unless that is there.
+fn added_by(command: &Command) -> Option<Declared<'_>> {
+    match command {
+        Command::DeclareExchange { name, .. } => Some(Declared::Exchange(name.as_str())),
+        Command::DeclareQueue { name, .. } | Command::DeclareLog { name, .. } => Some(Declared::Queue(name.as_str())),
+        Command::Bind { binding, .. } => Some(Declared::Binding(binding)),
+        _ => None,
+    }
+}
