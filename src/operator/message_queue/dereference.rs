@@ -70,6 +70,8 @@ pub(crate) struct Observed {
     pub(crate) claim_events: BTreeMap<u32, Said>,
     /// The last refusal of a pod, where pods are missing.
     pub(crate) pod_refusal: Option<String>,
+    /// Brokers whose pods have been missing for longer than a restart takes.
+    pub(crate) long_missing: BTreeSet<u32>,
     /// Objects of the cluster's that its spec does not ask for any more.
     pub(crate) surplus: Vec<Surplus>,
     /// Zones of the machines that brokers run on, by ordinal.
@@ -259,6 +261,8 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         lost_authorities,
         ..Observed::default()
     };
+    let missing = (0..observed.replicas()).filter(|ordinal| !observed.pods.contains_key(ordinal)).collect();
+    observed.long_missing = context.remembered.long_missing(&uid, missing, &context.clusters);
     // One that is not the cluster's own may be an old copy, which is not to be put back when it is deleted.
     match Recipe::kept(&name, &observed).filter(|_| can_be_recorded(&name, &uid, &observed)) {
         Some(recipe) => context.remembered.keep_recipe(&uid, recipe, &context.clusters),

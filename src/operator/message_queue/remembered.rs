@@ -1,16 +1,18 @@
 //! The names, passwords and authorities that clusters have, and what their pods are made of: a Secret or ConfigMap that somebody
 //! deletes is put back as it was, so that brokers and clients notice nothing. Known only as long as this operator runs.
+//! So is since when a pod is missing, which Kubernetes does not say.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use ferrymq_api::MessageQueue;
 use k8s_openapi::api::core::v1::Secret;
+use tokio::time::Instant;
 
 use crate::{
-    message_queue::{dereference::Credentials, recipe::Recipe},
+    message_queue::{dereference::Credentials, plan::COMES_BACK_WITHIN, recipe::Recipe},
     watched::Resources,
 };
 
@@ -24,6 +26,8 @@ struct OfCluster {
     /// By the name of their Secret.
     authorities: BTreeMap<String, Secret>,
     recipe: Option<Recipe>,
+    /// Since when pods are missing, by ordinal.
+    missing: BTreeMap<u32, Instant>,
 }
 
 impl Remembered {
@@ -57,6 +61,23 @@ impl Remembered {
         self.change(uid, clusters, |of_cluster| drop(of_cluster.authorities.insert(name, secret)));
     }
 
+    /// A cluster lacks the pods of these brokers; gives those that it has lacked for longer than a restart takes.
+    pub(crate) fn long_missing(
+        &self,
+        uid: &str,
+        mut missing: BTreeSet<u32>,
+        clusters: &Resources<MessageQueue>,
+    ) -> BTreeSet<u32> {
+        self.change(uid, clusters, |of_cluster| {
+            of_cluster.missing.retain(|ordinal, _| missing.contains(ordinal));
+            missing.retain(|ordinal| {
+                let since = of_cluster.missing.entry(*ordinal).or_insert_with(Instant::now);
+                since.elapsed() > COMES_BACK_WITHIN.unsigned_abs()
+            });
+        });
+        missing
+    }
+
     /// What is known of clusters that are gone is forgotten with the next new one.
     fn change(&self, uid: &str, clusters: &Resources<MessageQueue>, change: impl FnOnce(&mut OfCluster)) {
         let mut all = self.all();
@@ -68,5 +89,23 @@ impl Remembered {
 
     fn all(&self) -> MutexGuard<'_, HashMap<String, OfCluster>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::watched::resources;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_pod_is_missing_since_it_was_last_seen() {
+        let (remembered, clusters) = (Remembered::default(), resources::<MessageQueue>().0);
+        let long = |missing: &[u32]| remembered.long_missing("uid", missing.iter().copied().collect(), &clusters);
+        assert!(long(&[0, 1]).is_empty());
+        assert!(long(&[0]).is_empty());
+        tokio::time::advance(Duration::from_secs(601)).await;
+        assert_eq!(long(&[0, 1]), BTreeSet::from([0]));
     }
 }

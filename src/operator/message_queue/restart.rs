@@ -223,6 +223,7 @@ fn stands_still(observed: &Observed) -> bool {
     let is_away = |ordinal: u32| machines::is_away(observed, ordinal);
     !observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal))
         && observed.pods.iter().all(|(ordinal, pod)| is_away(*ordinal) || pod.metadata.deletion_timestamp.is_none())
+        && !trial::is_one_coming(observed)
         && current(observed).all(|(ordinal, _)| is_away(ordinal) || observed.node(ordinal).is_some())
 }
 
@@ -273,6 +274,12 @@ fn why_needed(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timesta
             name(ordinal)
         ));
     }
+    if trial::is_one_coming(observed) && !current(observed).any(|(other, _)| serves_clients(observed, other)) {
+        return Some(format!(
+            "a pod that is missing is about to try what the spec asks for; {} is left as it is until then",
+            name(ordinal)
+        ));
+    }
     if cannot_start || is_awaited || is_tried || is_empty {
         return None;
     }
@@ -318,9 +325,7 @@ pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u
     let mut pods = outdated.iter().filter_map(|ordinal| observed.pods.get(ordinal));
     let is_long = pods.all(|pod| trouble::is_long_unready(observed, pod, now));
     let is_helped = |ordinal: &u32| !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal);
-    // One that is missing is about to try it. Not one that is refused: that may never come.
-    let is_one_coming = trial::is_one_made_anew(observed) && observed.pod_refusal.is_none();
-    outdated.into_iter().find(is_helped).filter(|_| is_long && !is_one_coming && stands_still(observed))
+    outdated.into_iter().find(is_helped).filter(|_| is_long && stands_still(observed))
 }
 
 /// Who is to be replaced as no machine has taken it for long: it runs nowhere, and only another pod asks for other machines. A

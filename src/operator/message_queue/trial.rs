@@ -160,6 +160,11 @@ pub(super) fn is_one_made_anew(observed: &Observed) -> bool {
     made_anew(observed).next().is_some()
 }
 
+/// Whether such a pod is worth waiting for. Not one that is refused, or has been missing for long: that may never come.
+pub(super) fn is_one_coming(observed: &Observed) -> bool {
+    why_refused(observed).is_none() && made_anew(observed).any(|ordinal| !observed.long_missing.contains(&ordinal))
+}
+
 /// The brokers whose pods are about to be made of what the StatefulSet has.
 fn made_anew(observed: &Observed) -> impl Iterator<Item = u32> {
     (0..observed.replicas()).filter(move |it| !machines::is_away(observed, *it) && is_going(observed, *it))

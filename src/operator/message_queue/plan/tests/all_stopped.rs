@@ -93,3 +93,24 @@ fn where_none_has_served_for_long_no_second_broker_is_replaced_before_the_first_
     assert_eq!(restart::where_none_serves(&observed, Timestamp::MAX), Some(1), "the first one may never come");
     assert_eq!(overdue_of(newer, &hanging(["new", "old", "old"])).restart, Restart::Replace(1));
 }
+
+#[test]
+fn no_second_broker_that_cannot_start_is_replaced_while_the_pod_of_the_first_is_about_to_come() {
+    let newer = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
+    let mut observed = just_asked_for(newer);
+    with_pods(&mut observed, ["old", "old", "old"], None);
+    for pod in observed.pods.values_mut() {
+        pod.status = serde_json::from_value(no_image()).unwrap();
+    }
+    observed.brokers.clear();
+    observed.view = None;
+    assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(0));
+    observed.pods.remove(&0);
+    for said in [None, Some("pvc data-orders-0 is being deleted".to_owned())] {
+        let mut observed = Observed { pod_refusal: said, ..observed.clone() };
+        let decided = overdue_of(newer, &observed).restart;
+        assert!(matches!(decided, Restart::Wait(_)), "two get what has not been seen to run: {decided:?}");
+        observed.long_missing.insert(0);
+        assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(1), "the first one may never come");
+    }
+}
