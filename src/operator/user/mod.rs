@@ -109,7 +109,7 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     if let Some(error) = refusal {
         return Err(error);
     }
-    Ok(if matches!(outcome, Plan::Settled | Plan::Paused(_)) { rest } else { Step::Waits })
+    Ok(if outcome.is_settled() { rest } else { Step::Waits })
 }
 
 /// The user, where all but its permissions can be.

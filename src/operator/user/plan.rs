@@ -61,6 +61,12 @@ impl Plan {
     pub(crate) fn needs_finalizer(&self) -> bool {
         matches!(self, Self::Declare(_) | Self::Settled)
     }
+
+    /// Whether there is nothing more to do. What a pause holds back is looked at again soon: the watch that tells of its end may
+    /// be ahead of the one by which the cluster is read.
+    pub(crate) fn is_settled(&self) -> bool {
+        matches!(self, Self::Settled | Self::Paused(true))
+    }
 }
 
 /// What a broker is told, and why.

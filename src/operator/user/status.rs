@@ -19,7 +19,7 @@ pub(crate) async fn publish(
     let ready = |status: &UserStatus| {
         status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str()).cloned()
     };
-    let settled = matches!(plan, Plan::Settled | Plan::Paused(_));
+    let settled = plan.is_settled();
     if old == new {
         return Ok(settled);
     }
@@ -115,7 +115,7 @@ fn settled(user: Option<&CheckedUser>, reason: Reason, why: &str) -> Vec<Verdict
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{user, user_resource};
+    use crate::fixture::{context_with_users, user, user_resource};
 
     const SPEC: &str = "{cluster: orders}";
 
@@ -144,6 +144,16 @@ mod tests {
         assert_eq!(says(&waits, ConditionType::Stalled).0, "False");
         assert_eq!(says(&waits, ConditionType::Reconciling).0, "True");
         assert_eq!(says(&waits, ConditionType::InSync).0, "Unknown");
+    }
+
+    #[tokio::test]
+    async fn a_user_whose_change_waits_for_a_pause_is_not_settled() {
+        let (mut resource, checked, context) = (user_resource(SPEC), user(SPEC), context_with_users(Vec::new()));
+        for is_told in [false, true] {
+            let plan = Plan::Paused(is_told);
+            resource.status = Some(of(&resource, Some(&checked), &plan));
+            assert_eq!(publish(&resource, Some(&checked), &plan, &context).await.unwrap(), is_told);
+        }
     }
 
     #[test]
