@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::{
     MINUTE,
     api_server::{ApiServer, Weather},
-    partings::keep_deleted_user,
+    partings::{keep_deleted_user, keep_namespace},
     refusal, says,
 };
 use crate::{
@@ -94,6 +94,26 @@ async fn what_goes_with_its_cluster_tells_no_broker_though_the_watch_still_has_t
 async fn a_deletion_waits_for_a_pause_of_which_the_watch_has_not_told() {
     for resource in deleted_after(|server| server.ask_for("paused", json!(true))).await {
         assert!(resource["status"].to_string().contains("MessageQueue orders is paused"), "{resource}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_messages_are_deleted_by_a_policy_that_is_newer_than_what_is_known_of_heirs() {
+    // No broker answers: who would tell one says that it waits.
+    for (watched, would_tell) in [("DeleteIfEmpty", false), ("Delete", true)] {
+        let server = ApiServer::new(Weather::Fine);
+        server.keep_formed(|_| {});
+        keep_namespace(&server);
+        let path = "/apis/ferrymq.io/v1alpha1/namespaces/shop/topics/order-created";
+        let mut going = serde_json::to_value(topic_resource("{cluster: orders, deletionPolicy: Delete}")).unwrap();
+        going["metadata"]["deletionTimestamp"] = json!(DELETED_AT);
+        going["metadata"]["finalizers"] = json!([TOPIC_FINALIZER]);
+        server.keep(path, going.clone());
+        going["spec"]["deletionPolicy"] = json!(watched);
+        topic::reconcile(Arc::new(serde_json::from_value(going).unwrap()), watching(&server)).await.unwrap();
+        let after = server.object(path).unwrap();
+        assert_eq!(after["metadata"]["finalizers"], json!([TOPIC_FINALIZER]));
+        assert_eq!(after["status"].to_string().contains("the deletion waits"), would_tell, "{after}");
     }
 }
 

@@ -45,7 +45,7 @@ async fn a_user_whose_cluster_is_away_costs_little_more_than_one_attempt_a_minut
     .await;
 }
 
-fn keep_namespace(server: &ApiServer) {
+pub(super) fn keep_namespace(server: &ApiServer) {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     server.keep("/api/v1/namespaces/shop", namespace);
 }

@@ -19,7 +19,7 @@ pub(crate) use {
 
 use std::{sync::Arc, time::Duration};
 
-use ferrymq_api::{CheckedTopic, Topic};
+use ferrymq_api::{CheckedTopic, DeletionPolicy, Topic};
 use kube::runtime::controller::Action;
 
 use crate::{
@@ -86,6 +86,11 @@ async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileEr
         Parting::Tell => finalizers::current(resource, TOPIC_FINALIZER, context).await?,
         Parting::Free | Parting::Wait(_) => Some(resource.clone()),
     };
+    // Heirs are known by the watch: until that has told of this policy, it may not have told of one that was made before.
+    let deletes = |it: &Topic| it.spec.deletion_policy == DeletionPolicy::Delete;
+    if current.as_ref().is_some_and(deletes) && !deletes(resource) {
+        return Ok(Step::Waits);
+    }
     let Some(resource) = &current else {
         return Ok(Step::Done(Action::await_change()));
     };
