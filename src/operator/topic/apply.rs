@@ -193,9 +193,9 @@ pub(crate) async fn remove(
 /// Whether the topic has all queues and partitions of the spec. One that is to be deleted must get no more: they could be
 /// somebody's, and would go with it.
 fn has_all_that_it_names(resource: &Topic, link: &Link) -> bool {
-    let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return false };
-    let (wanted, told) = (declaration(&topic), &view.declaration);
-    wanted.log.map(|log| log.partitions) <= told.log.map(|log| log.partitions)
+    let Some(view) = &link.view else { return false };
+    let (wanted, told) = (&resource.spec, &view.declaration);
+    i64::from(wanted.partitions) <= told.log.map_or(0, |log| i64::from(log.partitions.get()))
         && wanted.queues.iter().all(|queue| told.queues.iter().any(|has| has.name == queue.name))
 }
 
