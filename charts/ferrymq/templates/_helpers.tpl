@@ -10,7 +10,7 @@
 {{/* The labels by which the operator's pods are found; they can never change. */}}
 {{- define "ferrymq.selector" -}}
 app.kubernetes.io/name: ferrymq-operator
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 {{- end -}}
 
 {{/* The labels that the chart sets itself. */}}

@@ -7,13 +7,13 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}-brokers
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.monitoringLabels" (list . $monitoring.labels) | nindent 4 }}
 spec:
   namespaceSelector:
     {{- if .Values.watchNamespaces }}
-    matchNames: [{{ join ", " .Values.watchNamespaces }}]
+    matchNames: [{{ range $index, $it := .Values.watchNamespaces }}{{ if $index }}, {{ end }}{{ toYaml $it }}{{ end }}]
     {{- else }}
     any: true
     {{- end }}
@@ -42,7 +42,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.monitoringLabels" (list . $monitoring.labels) | nindent 4 }}
 spec:
@@ -64,7 +64,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.monitoringLabels" (list . $monitoring.labels) | nindent 4 }}
 spec:
@@ -78,11 +78,11 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-dashboard
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.labels" . | nindent 4 }}
     {{- range $key, $value := $dashboard.labels }}
-    {{ $key }}: {{ $value | quote }}
+    {{ toYaml $key }}: {{ $value | quote }}
     {{- end }}
   {{- with $dashboard.annotations }}
   annotations:

@@ -9,7 +9,7 @@ kind: {{ $everywhere | ternary "ClusterRole" "Role" }}
 metadata:
   name: {{ $name }}
   {{- with $namespace }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels:
     {{- include "ferrymq.labels" $ | nindent 4 }}
@@ -78,7 +78,7 @@ kind: {{ $everywhere | ternary "ClusterRoleBinding" "RoleBinding" }}
 metadata:
   name: {{ $name }}
   {{- with $namespace }}
-  namespace: {{ . }}
+  namespace: {{ toYaml . }}
   {{- end }}
   labels:
     {{- include "ferrymq.labels" $ | nindent 4 }}
@@ -89,7 +89,7 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ $name }}
-    namespace: {{ $.Release.Namespace }}
+    namespace: {{ toYaml $.Release.Namespace }}
 ---
 {{- end }}
 # Which zone a machine is in, whether it answers, or is gone with the volumes on it; and whether a namespace goes.
@@ -120,14 +120,14 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ $name }}
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ toYaml .Release.Namespace }}
 ---
 # Which of several operators acts.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}-lease
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.labels" . | nindent 4 }}
 rules:
@@ -143,7 +143,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}-lease
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.labels" . | nindent 4 }}
 roleRef:
@@ -153,4 +153,4 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ $name }}
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ toYaml .Release.Namespace }}

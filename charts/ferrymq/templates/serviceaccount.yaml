@@ -2,7 +2,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ include "ferrymq.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ toYaml .Release.Namespace }}
   labels:
     {{- include "ferrymq.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}

@@ -143,7 +143,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: orders-ferrymq-operator
-  namespace: warehouse
+  namespace: "2024"
   labels:
     app.kubernetes.io/name: ferrymq-operator
     app.kubernetes.io/instance: orders
@@ -264,7 +264,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: orders-ferrymq-operator
-  namespace: warehouse
+  namespace: "2024"
   labels:
     app.kubernetes.io/name: ferrymq-operator
     app.kubernetes.io/instance: orders
@@ -363,7 +363,7 @@ spec:
             - name: FERRYMQ_BROKER_IMAGE_PULL_POLICY
               value: ""
             - name: FERRYMQ_WATCH_NAMESPACES
-              value: "shop,warehouse"
+              value: "shop,2024"
             - name: FERRYMQ_LOG
               value: "info"
           ports:

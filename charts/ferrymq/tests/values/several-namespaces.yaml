@@ -1,3 +1,3 @@
 # An operator that looks after some namespaces has rights in no other.
 crds: {enabled: false}
-watchNamespaces: [shop, warehouse]
+watchNamespaces: [shop, "2024"]
