@@ -18,6 +18,7 @@ use crate::{
     fixture::{resource, settings, user_resource},
     message_queue::{apply, dereference},
     metrics::Stores,
+    names::FIELD_MANAGER,
     objects::{Kind, Object},
     user,
     watched::{Watched, resources},
@@ -165,4 +166,60 @@ async fn clients_are_told_of_no_authority_whose_secret_is_refused() {
         assert!(trusted().contains(text("secrets/orders-ca", "tls.crt").trim()), "it goes on by itself");
     })
     .await;
+}
+
+/// Gives a Secret the keys of TLS: two that it was created with, and `amqps-port` by somebody else.
+fn with_keys_of_tls(server: &ApiServer, path: &str) {
+    let mut secret = server.object(path).unwrap();
+    for key in ["ca.crt", "amqps-uri", "amqps-port"] {
+        // "old"
+        secret["data"][key] = json!("b2xk");
+    }
+    secret["metadata"]["managedFields"] = json!([
+        {"manager": FIELD_MANAGER, "operation": "Update", "fieldsV1": {"f:data": {"f:ca.crt": {}, "f:amqps-uri": {}}}},
+        {"manager": "kubectl-edit", "operation": "Update", "fieldsV1": {"f:data": {"f:amqps-port": {}}}},
+    ]);
+    server.keep(path, secret);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_tls_the_secret_for_clients_loses_the_keys_that_the_operator_wrote_for_it() {
+    let server = ApiServer::new(Weather::Fine);
+    let path = "/api/v1/namespaces/shop/secrets/orders-default-user";
+    under(&server, async {
+        sleep(MINUTE).await;
+        let mut wanted = server.object(path).unwrap()["data"].clone();
+        wanted["amqps-port"] = json!("b2xk");
+        with_keys_of_tls(&server, path);
+        sleep(MINUTE).await;
+        assert_eq!(server.object(path).unwrap()["data"], wanted);
+        let writes = server.writes_of(path);
+        sleep(MINUTE).await;
+        assert_eq!(server.writes_of(path), writes, "it is written for the key of another");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_secret_of_a_user_loses_its_authority_only_once_that_of_the_cluster_is_seen_to_have_none() {
+    let server = ApiServer::new(Weather::Fine);
+    let (clusters, mut writer, _) = resources::<MessageQueue>();
+    let cluster = resource("{storage: {size: 1Gi}, tls: {mode: Secret, secretName: given}}");
+    writer.apply_watcher_event(&watcher::Event::Apply(Watched::Readable(Arc::new(cluster))));
+    let stores = Stores { clusters, topics: resources().0, users: resources().0, backups: resources().0 };
+    let context = Arc::new(Context::new(server.client(), settings(), stores).0);
+    let billing = Arc::new(user_resource("{cluster: orders}"));
+    server.keep("/apis/ferrymq.io/v1alpha1/namespaces/shop/users/billing", serde_json::to_value(&*billing).unwrap());
+    let path = "/api/v1/namespaces/shop/secrets/orders-user-billing";
+
+    let _ = user::reconcile(Arc::clone(&billing), Arc::clone(&context)).await;
+    with_keys_of_tls(&server, path);
+    let _ = user::reconcile(Arc::clone(&billing), Arc::clone(&context)).await;
+    assert_eq!(server.object(path).unwrap()["data"]["ca.crt"], "b2xk", "that of the cluster is only missing");
+
+    let of_cluster = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "orders-default-user"},
+        "data": {"amqps-uri": "eA=="}});
+    server.keep("/api/v1/namespaces/shop/secrets/orders-default-user", of_cluster);
+    let _ = user::reconcile(billing, context).await;
+    assert!(server.object(path).unwrap()["data"].get("ca.crt").is_none());
 }

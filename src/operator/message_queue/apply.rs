@@ -13,7 +13,7 @@ use crate::{
     error::ReconcileError,
     message_queue::{
         dereference::Observed,
-        strays,
+        stale_keys, strays,
         trouble::Trouble,
         widening::{has_fewer_peers, is_ahead_of_policy, lets_more_in},
     },
@@ -58,7 +58,11 @@ pub(crate) async fn write(
             ),
             None => None,
         };
-        let is_as_wanted = |there: &Value| is_there(&object.value, there) && !strays::are_in(there, &object.value);
+        let is_as_wanted = |there: &Value| {
+            is_there(&object.value, there)
+                && !strays::are_in(there, &object.value)
+                && stale_keys::of(there, &object.value).is_empty()
+        };
         if there.as_ref().is_some_and(is_as_wanted) {
             awaits_policy &= object.kind != Kind::NetworkPolicy;
             continue;
@@ -220,6 +224,12 @@ async fn put(
         metadata.insert("resourceVersion".to_owned(), version.clone());
     }
     match api.patch(&object.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(&value)).await {
+        Ok(applied) if object.kind == Kind::Secret => {
+            let applied = serde_json::to_value(applied)
+                .map_err(|source| ReconcileError::Malformed { what: object.title(), source })?;
+            stale_keys::take_out(&api, &object.name, &applied, &object.value).await.map_err(failed)?;
+            Ok(true)
+        }
         Ok(_) => Ok(true),
         // cert-manager is not installed, as the condition says.
         Err(kube::Error::Api(status)) if object.kind == Kind::Certificate && status.code == 404 => Ok(false),

@@ -34,6 +34,7 @@ mod set_aside;
 pub(crate) mod setback;
 mod shrink;
 pub(crate) mod snapshots;
+pub(crate) mod stale_keys;
 mod status;
 mod strays;
 mod surplus;

@@ -2,7 +2,7 @@
 
 use kube::{Resource, api::DynamicObject};
 
-use crate::{names, objects::Kind};
+use crate::{message_queue::build::BINDING_TYPE, names, objects::Kind};
 
 /// Keeps nothing of it.
 pub(super) fn without_writers<K: Resource>(mut object: K) -> K {
@@ -11,12 +11,13 @@ pub(super) fn without_writers<K: Resource>(mut object: K) -> K {
 }
 
 /// Keeps who wrote to an object and when, and which fields only where something is decided by that: those of a Service
-/// (`widening`), and those of a StatefulSet that the operator did not apply (`strays`).
+/// (`widening`), of a Secret for clients (`stale_keys`), and those of a StatefulSet that the operator did not apply (`strays`).
 pub(super) fn without_idle_fields(kind: Kind, mut object: DynamicObject) -> DynamicObject {
+    let is_binding = kind == Kind::Secret && object.data["type"] == BINDING_TYPE;
     for entry in object.metadata.managed_fields.iter_mut().flatten() {
         let is_applied =
             entry.manager.as_deref() == Some(names::FIELD_MANAGER) && entry.operation.as_deref() == Some("Apply");
-        if !(kind == Kind::Service || (kind == Kind::StatefulSet && !is_applied)) {
+        if !(is_binding || kind == Kind::Service || (kind == Kind::StatefulSet && !is_applied)) {
             entry.fields_v1 = None;
         }
     }

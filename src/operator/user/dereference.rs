@@ -10,7 +10,10 @@ use crate::{
     context::Context,
     error::{ReconcileError, chain},
     links::{LinkError, secret_text},
-    message_queue::{build::AUTHORITIES_KEY, endpoints},
+    message_queue::{
+        build::{AUTHORITIES_KEY, SECURE_URI_KEY},
+        endpoints,
+    },
     names::{self, USER_PASSWORD_LABEL},
     own_brokers::recorded_id,
     siblings,
@@ -73,7 +76,7 @@ pub(crate) async fn read(user: &CheckedUser, context: &Context) -> Result<Observ
         );
     }
     read_password(user, context, &mut observed).await?;
-    observed.authorities = authorities(user, observed.checked.as_ref(), context).await?;
+    observed.authorities = authorities(user, &observed, context).await?;
     Ok(observed)
 }
 
@@ -119,16 +122,22 @@ async fn within(
     Ok(observed)
 }
 
+/// Whom the cluster's own Secret for clients says to trust. While that is gone, or says nothing of TLS, it is who it was so far.
 async fn authorities(
     user: &CheckedUser,
-    cluster: Option<&Cluster>,
+    observed: &Observed,
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
-    let Some(cluster) = cluster.filter(|cluster| cluster.listeners.iter().any(|listener| listener.tls)) else {
+    let Some(cluster) =
+        observed.checked.as_ref().filter(|cluster| cluster.listeners.iter().any(|listener| listener.tls))
+    else {
         return Ok(None);
     };
     let secret = secret(&user.namespace, &names::default_user_secret(&cluster.name), context).await?;
-    Ok(secret.and_then(|secret| secret_text(&secret, AUTHORITIES_KEY)))
+    let tells =
+        |secret: &&Secret| [AUTHORITIES_KEY, SECURE_URI_KEY].iter().any(|key| secret_text(secret, key).is_some());
+    let source = secret.as_ref().filter(tells).or(observed.binding.as_ref());
+    Ok(source.and_then(|secret| secret_text(secret, AUTHORITIES_KEY)))
 }
 
 async fn secret(namespace: &str, name: &str, context: &Context) -> Result<Option<Secret>, ReconcileError> {

@@ -7,7 +7,7 @@ use kube::ResourceExt;
 
 use crate::{
     cluster_state::{ClusterState, NotUsable},
-    message_queue::{dereference::random, trouble::Trouble},
+    message_queue::{dereference::random, stale_keys, trouble::Trouble},
     names::{self, MADE_AFTER_ANNOTATION},
     objects::controller,
     user::{
@@ -275,11 +275,13 @@ fn bind(user: &CheckedUser, observed: &Observed, password: Option<&Password>) ->
     (!is_there).then(|| Plan::WriteBinding(Box::new(wanted)))
 }
 
-/// Whether all that is wanted is there; others may have added to it.
+/// Whether all that is wanted is there, and nothing of the operator's that is wanted no more; others may have added to it.
 fn has_all_of(there: &Secret, wanted: &Secret) -> bool {
     let has_entry = |(key, value)| there.data.as_ref().and_then(|data| data.get(key)) == Some(value);
+    let value = |secret: &Secret| serde_json::to_value(secret).unwrap_or_default();
     wanted.labels().iter().all(|(key, value)| there.labels().get(key) == Some(value))
         && wanted.data.iter().flatten().all(has_entry)
+        && stale_keys::of(&value(there), &value(wanted)).is_empty()
 }
 
 /// What the broker is to be told, where it is.

@@ -15,6 +15,12 @@ pub(crate) const BINDING_TYPE: &str = "servicebinding.io/rabbitmq";
 /// The key of the authorities that a client is to trust.
 pub(crate) const AUTHORITIES_KEY: &str = "ca.crt";
 
+/// The key of the port of the listener with TLS.
+pub(crate) const SECURE_PORT_KEY: &str = "amqps-port";
+
+/// The key of its URI.
+pub(crate) const SECURE_URI_KEY: &str = "amqps-uri";
+
 /// Who a client is, and whom it is to trust.
 pub(crate) struct Binding<'a> {
     pub(crate) username: &'a str,
@@ -60,8 +66,8 @@ pub(crate) fn binding_entries(cluster: &Cluster, binding: &Binding<'_>) -> BTree
         entries.insert("uri", uri(listener));
     }
     if let Some(secure) = secure {
-        entries.insert("amqps-port", secure.port.to_string());
-        entries.insert("amqps-uri", uri(secure));
+        entries.insert(SECURE_PORT_KEY, secure.port.to_string());
+        entries.insert(SECURE_URI_KEY, uri(secure));
         entries.extend(binding.authorities.map(|authorities| (AUTHORITIES_KEY, authorities.to_owned())));
     }
     entries.into_iter().map(|(key, value)| (key.to_owned(), ByteString(value.into_bytes()))).collect()

@@ -40,7 +40,9 @@ use crate::{
 };
 
 pub(crate) use archives::archive;
-pub(crate) use default_user_secret::{AUTHORITIES_KEY, BINDING_TYPE, Binding, binding_entries};
+pub(crate) use default_user_secret::{
+    AUTHORITIES_KEY, BINDING_TYPE, Binding, SECURE_PORT_KEY, SECURE_URI_KEY, binding_entries,
+};
 pub(crate) use exposed_services::exposed_services;
 pub(crate) use pod_disruption_budget::budget;
 pub(crate) use stateful_set::input;
@@ -153,7 +155,8 @@ fn certificates(cluster: &Cluster, made: &Made) -> Result<Vec<Object>, Reconcile
 }
 
 /// Whom clients are to trust: PEM; none where nobody says so. While brokers take their certificate from another Secret than the
-/// spec says, or one of its own Secrets is in the way, also those whom they were told to trust so far.
+/// spec says, or one of its own Secrets is in the way, also those whom they were told to trust so far. So too where a
+/// certificate that names nobody is theirs, or is missing or cannot be used: brokers go on showing the one that they have.
 fn client_authorities(cluster: &Cluster, plan: &Plan, observed: &Observed, made: &Made) -> Option<String> {
     let asked = client_secret(cluster);
     let kept = plan.kept.as_ref().and_then(|kept| kept.template.spec.as_ref());
@@ -162,16 +165,22 @@ fn client_authorities(cluster: &Cluster, plan: &Plan, observed: &Observed, made:
         volume.name == names::CLIENT_TLS_VOLUME && volume.secret.as_ref().is_some_and(|it| it.secret_name != asked)
     });
     let is_withheld = made.clients.is_none() && wanted_clients(cluster).is_some();
-    let binding = if is_another_shown || is_withheld {
-        observed.secret(&names::default_user_secret(&cluster.name))
-    } else {
-        None
-    };
+    let named = asked_authorities(observed, made);
+    let may_hold = |old: &str| named.is_none() && (!plan.certificates.judged.valid || have_signed(old, observed));
+    let binding = observed.secret(&names::default_user_secret(&cluster.name));
     let so_far = binding.and_then(|binding| secret_text(&binding, AUTHORITIES_KEY));
-    match (asked_authorities(observed, made), so_far) {
+    match (named, so_far.filter(|old| is_another_shown || is_withheld || may_hold(old.as_str()))) {
         (Some(new), Some(old)) if !old.contains(new.trim()) => Some(format!("{}\n{old}", new.trim())),
         (new, old) => old.or_else(|| new.map(str::to_owned)),
     }
+}
+
+/// Whether the certificate that somebody else makes, or one between it and its authority, is from one of these: PEM.
+fn have_signed(authorities: &str, observed: &Observed) -> bool {
+    let given = observed.given_certificate.as_ref().and_then(|it| secret_text(it, ferrymq_tls::CERTIFICATE_FILE));
+    let chain = ferrymq_tls::certificates(given.unwrap_or_default().as_bytes());
+    let authorities = ferrymq_tls::certificates(authorities.as_bytes());
+    chain.iter().any(|(signed, _)| authorities.iter().any(|(authority, _)| signed.is_from(authority)))
 }
 
 /// Who signs the certificate that the spec asks for.
@@ -223,8 +232,9 @@ fn selector(cluster: &Cluster) -> LabelSelector {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
+    use std::time::{Duration, SystemTime};
 
+    use ferrymq_tls::{Authority, Usage};
     use serde_json::json;
 
     use super::*;
@@ -256,5 +266,42 @@ mod tests {
         assert_eq!(trusted("new", "old"), "new\nold");
         assert_eq!(trusted("new", "old"), "new\nold", "it does not grow");
         assert_eq!(trusted("new", "new"), "new");
+    }
+
+    #[test]
+    fn clients_trust_the_authority_of_before_until_a_certificate_without_one_can_be_used() {
+        let cluster = cluster("{storage: {size: 1Gi}, tls: {mode: Secret, secretName: given}}");
+        let (mut plan, mut observed) = (plan(&cluster), Observed::default());
+        let made = make(&cluster, &observed, &plan.certificates, SystemTime::now()).unwrap();
+        // "old"
+        let binding = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {}, "data": {"ca.crt": "b2xk"}});
+        let key = (Kind::Secret, names::default_user_secret("orders"));
+        observed.objects.insert(key, serde_json::from_value(binding).unwrap());
+        assert_eq!(client_authorities(&cluster, &plan, &observed, &made).as_deref(), Some("old"));
+        plan.certificates.judged.valid = true;
+        assert_eq!(client_authorities(&cluster, &plan, &observed, &made), None);
+    }
+
+    #[test]
+    fn clients_go_on_trusting_the_authority_of_a_certificate_whose_secret_names_it_no_more() {
+        let cluster = cluster("{storage: {size: 1Gi}, tls: {mode: Secret, secretName: given}}");
+        let (mut plan, mut observed) = (plan(&cluster), Observed::default());
+        let (now, life) = (SystemTime::now(), Duration::from_secs(86_400));
+        let made = make(&cluster, &observed, &plan.certificates, now).unwrap();
+        plan.certificates.judged.valid = true;
+        let secret = |key: &str, text: &str| {
+            let data = json!({key: k8s_openapi::ByteString(text.as_bytes().to_vec())});
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {}, "data": data})
+        };
+        let [old, other] = ["old", "other"].map(|name| Authority::make(name, now, life).unwrap());
+        let trusted = old.pem().certificate.as_str();
+        let key = (Kind::Secret, names::default_user_secret("orders"));
+        observed.objects.insert(key, serde_json::from_value(secret("ca.crt", trusted)).unwrap());
+        let hosts = ["mq.shop.example".to_owned()];
+        for (signs, wanted) in [(&old, Some(trusted)), (&other, None)] {
+            let issued = signs.issue(&hosts, Usage::Server, now, life).unwrap();
+            observed.given_certificate = serde_json::from_value(secret("tls.crt", &issued.certificate)).unwrap();
+            assert_eq!(client_authorities(&cluster, &plan, &observed, &made).as_deref(), wanted);
+        }
     }
 }
