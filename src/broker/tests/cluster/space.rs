@@ -1,8 +1,13 @@
 //! The disk that a node takes, and one that is full.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
-use ferrymq_broker::{Node, Settings, Topic, TopicLog};
+use ferrymq_broker::{ClusterView, Node, Settings, ShardView, Topic, TopicLog};
 use ferrymq_core::{
     BindingDeclaration, Confirmation, Event, ExchangeName, LogDeclaration, Message, QueueName, RoutingKey,
     Session as _, Tag,
@@ -299,6 +304,136 @@ async fn who_waited_behind_its_own_messages_while_the_disk_filled_is_held_back()
         disk.set_capacity(None);
         assert!(waits.await.is_ok());
         assert_eq!(client.messages("q").await, Ok(2));
+    })
+    .await;
+}
+
+/// Starts a node that has its data on this disk.
+async fn start_on(cluster: &mut Cluster, ordinal: usize, disk: &SimulatedDisk) {
+    let (disk, settings) = (Arc::new(disk.clone()), cluster.settings(ordinal));
+    cluster.start_as(Settings { disk, directory: "/data".into(), ..settings }).await;
+}
+
+/// A cluster of three nodes, and their disks.
+async fn three_on_disks() -> (Cluster, [SimulatedDisk; 3]) {
+    let mut cluster = Cluster::unformed(3, MIB, Archives::default()).await;
+    let disks = [1, 2, 3].map(SimulatedDisk::new);
+    for (ordinal, disk) in disks.iter().enumerate() {
+        cluster.stop(ordinal).await;
+        start_on(&mut cluster, ordinal, disk).await;
+    }
+    cluster.node(0).form(cluster.formation()).await.unwrap();
+    cluster.all_serve().await;
+    (cluster, disks)
+}
+
+/// The queues of a backlog that does not fit on a disk twice.
+const BACKLOG: [&str; 2] = ["a", "b"];
+/// Its messages, each in an entry of its own: a mirror that lacks only some dozens of entries counts as in sync.
+const MESSAGES: usize = 400;
+
+fn body(number: usize) -> String {
+    format!("{number} {}", "x".repeat(40_000))
+}
+
+/// A cluster whose second broker has set its data aside, and has no room to be filled anew; and the disk of that one.
+async fn without_room_to_be_filled() -> (Cluster, SimulatedDisk) {
+    let (mut cluster, disks) = three_on_disks().await;
+    let mut publisher = cluster.client(0).await;
+    for queue in ["a", "b", "other"] {
+        publisher.declare(queue).await;
+    }
+    publisher.publish("other", "m").await;
+    for number in 0..MESSAGES {
+        publisher.publish(BACKLOG[number % BACKLOG.len()], &body(number)).await;
+        // The queues are in different shards.
+        if number % BACKLOG.len() == BACKLOG.len() - 1 {
+            publisher.all_confirmed().await;
+        }
+    }
+    cluster.all_healthy().await;
+    cluster.stop(1).await;
+    let disk = disks[1].kill();
+    assert!(disk.flip_bit(Path::new("/data/node.json"), 60, 2));
+    // Some segments, and a rest for small files.
+    let capacity = disk.used() + 4 * MIB + MIB / 2;
+    disk.set_capacity(Some(capacity));
+    start_on(&mut cluster, 1, &disk).await;
+
+    until("no other segment fits", || disk.used() + MIB > capacity).await;
+    let waits = |ordinal: usize| cluster.node(ordinal).statistics().publishers_blocked;
+    until("publishers wait at every broker", || (0..3).all(waits)).await;
+    settle_the_only_message(&cluster, "other").await;
+    assert!(cluster.node(1).statistics().damaged);
+    assert!(!cluster.node(0).cluster().await.unwrap().shards.iter().all(ShardView::is_healthy));
+    (cluster, disk)
+}
+
+/// The second broker is filled, publishers go on, and the backlog is whole without the first one.
+async fn goes_on(cluster: &mut Cluster) {
+    cluster.all_serve().await;
+    cluster.all_healthy().await;
+    let is_well = |ordinal: usize| {
+        let figures = cluster.node(ordinal).statistics();
+        !figures.damaged && !figures.publishers_blocked
+    };
+    until("nothing is damaged, and no publisher waits", || (0..3).all(is_well)).await;
+    cluster.stop(0).await;
+    let mut client = cluster.client(1).await;
+    client.publish("other", "m").await;
+    client.all_confirmed().await;
+    let expected: BTreeSet<String> = (0..MESSAGES).map(body).collect();
+    assert!(client.take_all(&BACKLOG, MESSAGES).await == expected, "the backlog is not as it was published");
+}
+
+/// The files that were set aside, with their lengths.
+fn set_aside(disk: &SimulatedDisk) -> BTreeSet<(PathBuf, u64)> {
+    disk.files().into_iter().filter(|(path, _)| path.to_string_lossy().contains("damaged-")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_without_room_to_be_filled_anew_goes_on_once_its_volume_grows_and_keeps_what_it_set_aside() {
+    in_time(async {
+        let (mut cluster, disk) = without_room_to_be_filled().await;
+        let before = set_aside(&disk);
+        assert!(before.iter().map(|(_, bytes)| bytes).sum::<u64>() > 15 * MIB);
+        disk.set_capacity(Some(2 * disk.used() + 4 * MIB));
+        goes_on(&mut cluster).await;
+        assert_eq!(set_aside(&disk), before);
+    })
+    .await;
+}
+
+/// What a person is to see in `ctl cluster` before the second broker gets a new volume: step 1 of "No room to be filled anew" in
+/// docs/troubleshooting.md.
+fn others_have_all(view: &ClusterView) -> bool {
+    let others: BTreeSet<u64> = view.nodes.iter().filter(|node| node.ordinal != 1).map(|node| node.id).collect();
+    let is_with_others = |shard: &ShardView| {
+        let voters = &shard.voters & &others;
+        let are_enough = voters.len() >= 2 || (shard.is_healthy() && voters == shard.voters);
+        shard.leader.is_some() && voters.is_subset(&shard.in_sync) && are_enough
+    };
+    view.nodes.iter().all(|node| node.reachable) && view.shards.iter().all(is_with_others)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_without_room_to_be_filled_anew_is_filled_on_a_new_volume() {
+    in_time(async {
+        let (mut cluster, old) = without_room_to_be_filled().await;
+        let before = set_aside(&old);
+        while !others_have_all(&cluster.node(0).cluster().await.unwrap()) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+
+        // Killed first: a stop in order waits for the full disk, for up to half a minute.
+        let retained = old.kill();
+        cluster.stop(1).await;
+        assert_eq!(set_aside(&retained), before, "it is on the volume that is retained");
+        // The data does not fit on it twice either.
+        let new = SimulatedDisk::new(4);
+        new.set_capacity(Some(retained.used() + 4 * MIB));
+        start_on(&mut cluster, 1, &new).await;
+        goes_on(&mut cluster).await;
     })
     .await;
 }
