@@ -22,7 +22,7 @@ use ferrymq_core::{
 };
 use ferrymq_queue::{Holding, QueueId, decode_message};
 use tokio::{
-    sync::{Mutex, Semaphore, oneshot},
+    sync::{Semaphore, oneshot},
     time::{Instant, timeout_at},
 };
 
@@ -33,7 +33,7 @@ use crate::{
     counters::Count,
     gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
     link::QueueCounts,
-    node::{Deletion, Inner, Only, PATIENCE, QueuePlace},
+    node::{Deletion, Inner, Only, PATIENCE, Pace, QueuePlace},
     refusal::unavailable,
     rights::Permission,
 };
@@ -62,8 +62,7 @@ pub struct Session {
     heard: AtomicU64,
     /// Of those, the last before this node caught up for it.
     learnt: AtomicU64,
-    /// How often it has added to the catalogue while a disk was short of space.
-    turns_had: Mutex<u32>,
+    pub(crate) pace: Pace,
 }
 
 impl Session {
@@ -82,7 +81,7 @@ impl Session {
         let turn = AtomicU32::new(number as u32);
         let memory = node.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
-        let (lists, promised, turns_had) = (Lists::new(), Promised::default(), Mutex::new(0));
+        let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::default());
         let session = Self {
             node,
             number,
@@ -97,7 +96,7 @@ impl Session {
             turn,
             heard,
             learnt,
-            turns_had,
+            pace,
         };
         if !session.access.is_valid(&session.node) {
             // It went after it was looked up, and before the session could be told.

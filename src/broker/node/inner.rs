@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     OpenSession, ScrubFigures, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads,
     late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, passwords::Passwords,
-    reach::Reach, search::Search, sparing::Sparing, willingness::Willingness,
+    reach::Reach, search::Search, willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -78,7 +78,6 @@ pub(crate) struct Inner {
     pub(super) updating_blocked: Mutex<()>,
     /// This node took more memory than publishers may fill, and has not got well below that since.
     pub(super) short_of_memory: AtomicBool,
-    pub(super) sparing: Sparing,
     pub(super) willingness: Willingness,
     pub(super) stopping: AtomicBool,
     pub(super) was_ready: AtomicBool,
@@ -165,7 +164,6 @@ impl Inner {
             blocked: watch::channel(None).0,
             updating_blocked: Mutex::default(),
             short_of_memory: AtomicBool::new(false),
-            sparing: Sparing::new(),
             willingness: Willingness::default(),
             stopping: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),

@@ -125,6 +125,7 @@ pub use placement::PlacementRefusal;
 pub use recover::Recovery;
 pub(crate) use requests::PATIENCE;
 pub use scrubbing::{ScrubFigures, Scrubbing};
+pub(crate) use sparing::Pace;
 pub use start::{Node, Settings, StartError};
 pub use statistics::{LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics};
 pub use topic_list::{TopicList, TopicPage};

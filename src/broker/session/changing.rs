@@ -38,7 +38,7 @@ impl Session {
         let answer = match spared {
             Some(answer) => answer,
             None => {
-                // Only now: what waits for its turn would keep the memory from others, who would be refused.
+                // Only now: what is paced would keep the memory from others, who would be refused.
                 let _room = match added_by(&command) {
                     Some(declared) => Some(self.room_for(declared).await?),
                     None => None,
@@ -61,7 +61,7 @@ impl Session {
         if answer.is_some() || added_by(command).is_none() {
             return Ok(answer);
         }
-        self.node.until_turn_to_add(&self.turns_had).await;
+        self.pace.until_next(|| self.node.spares_disks()).await;
         // That may have taken long: another client may have made the same, or have a queue of this name for itself by now.
         self.node.catch_up().await?;
         if let Command::Bind { binding, .. } = command {
