@@ -215,7 +215,7 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
 /// What to do for a broker whose volume does not come back. It may still run on it, and have what is nowhere else.
 fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
-    if observed.view.as_ref().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
+    if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
         format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
     } else {
         format!(
@@ -300,11 +300,12 @@ fn clip(line: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::Phase;
     use serde_json::json;
 
     use super::*;
     use crate::{
-        fixture::{cluster, rolling, shard, view},
+        fixture::{cluster, node, rolling, shard, view},
         message_queue::dereference::Said,
         objects::Kind,
     };
@@ -439,6 +440,16 @@ mod tests {
             let message = told(seen);
             assert!(message.contains("make it again") && !message.contains("delete the claim"), "{message}");
         }
+    }
+
+    #[test]
+    fn no_claim_is_to_be_deleted_on_the_word_of_a_broker_that_starts() {
+        let mut observed = Observed { teller: Some(0), ..rolling(["new", "new", "new"]) };
+        let cluster = cluster("{storage: {size: 1Gi}}");
+        assert!(without_volume(&cluster, &observed, 1).contains("delete the claim"));
+        observed.brokers.insert(0, Ok(node(0, Phase::Starting, Some("c"))));
+        let advice = without_volume(&cluster, &observed, 1);
+        assert!(!advice.contains("delete the claim"), "its view may lack a shard that only orders-1 has: {advice}");
     }
 
     #[test]
