@@ -98,14 +98,22 @@ async fn a_deletion_waits_for_a_pause_of_which_the_watch_has_not_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_messages_are_deleted_by_a_policy_that_is_newer_than_what_is_known_of_heirs() {
+async fn nothing_is_deleted_by_a_policy_that_is_newer_than_what_is_known_of_heirs() {
     // No broker answers: who would tell one says that it waits.
-    for (watched, would_tell) in [("DeleteIfEmpty", false), ("Delete", true)] {
+    for (watched, current, would_tell) in [
+        ("Retain", "DeleteIfEmpty", false),
+        ("Retain", "Delete", false),
+        ("DeleteIfEmpty", "Delete", false),
+        ("DeleteIfEmpty", "DeleteIfEmpty", true),
+        ("Delete", "DeleteIfEmpty", true),
+        ("Delete", "Delete", true),
+    ] {
         let server = ApiServer::new(Weather::Fine);
         server.keep_formed(|_| {});
         keep_namespace(&server);
         let path = "/apis/ferrymq.io/v1alpha1/namespaces/shop/topics/order-created";
-        let mut going = serde_json::to_value(topic_resource("{cluster: orders, deletionPolicy: Delete}")).unwrap();
+        let spec = format!("{{cluster: orders, deletionPolicy: {current}}}");
+        let mut going = serde_json::to_value(topic_resource(&spec)).unwrap();
         going["metadata"]["deletionTimestamp"] = json!(DELETED_AT);
         going["metadata"]["finalizers"] = json!([TOPIC_FINALIZER]);
         server.keep(path, going.clone());

@@ -87,8 +87,13 @@ async fn let_go(resource: &Topic, context: &Context) -> Result<Step, ReconcileEr
         Parting::Free | Parting::Wait(_) => Some(resource.clone()),
     };
     // Heirs are known by the watch: until that has told of this policy, it may not have told of one that was made before.
-    let deletes = |it: &Topic| it.spec.deletion_policy == DeletionPolicy::Delete;
-    if current.as_ref().is_some_and(deletes) && !deletes(resource) {
+    let watched = resource.spec.deletion_policy;
+    let deletes_more = |it: &Topic| match it.spec.deletion_policy {
+        DeletionPolicy::Retain => false,
+        DeletionPolicy::DeleteIfEmpty => watched == DeletionPolicy::Retain,
+        DeletionPolicy::Delete => watched != DeletionPolicy::Delete,
+    };
+    if current.as_ref().is_some_and(deletes_more) {
         return Ok(Step::Waits);
     }
     let Some(resource) = &current else {
