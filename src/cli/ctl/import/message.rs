@@ -57,7 +57,8 @@ pub(super) struct Message {
 /// How often it was handed out before, where its queue counts that.
 pub(super) fn deliveries_of(delivery: &Delivery) -> u64 {
     let counted = delivery.properties.headers().as_ref().and_then(|headers| headers.inner().get(DELIVERIES));
-    counted.map_or(0, whole)
+    // A queue that has counted a delivery marks the next one. Without the mark, the header was published with the message.
+    counted.filter(|_| delivery.redelivered).map_or(0, whole)
 }
 
 impl Message {
@@ -243,9 +244,21 @@ mod tests {
         let first = message(BasicProperties::default());
         let again =
             message(BasicProperties::default().with_headers(headers(&["x-delivery-count", "x-acquired-count"])));
-        assert_eq!((first.digest, first.deliveries, again.deliveries), (again.digest, 0, 7));
+        assert_eq!(first.digest, again.digest);
         let other = message(BasicProperties::default().with_headers(headers(&["n"])));
         assert_ne!(first.digest, other.digest);
+    }
+
+    #[test]
+    fn a_count_of_deliveries_is_believed_only_of_a_message_that_was_handed_out_before() {
+        let counted = |redelivered: bool, names: &[&str]| {
+            let mut delivery = Delivery::mock(1, "".into(), "key".into(), redelivered, b"body".to_vec());
+            delivery.properties = BasicProperties::default().with_headers(headers(names));
+            Message::new(delivery, "mover").deliveries
+        };
+        assert_eq!(counted(true, &[DELIVERIES]), 7);
+        assert_eq!(counted(true, &[]), 0);
+        assert_eq!(counted(false, &[DELIVERIES]), 0, "a program has published it again with the headers that it got");
     }
 
     #[test]
