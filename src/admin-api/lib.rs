@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `configuration.rs` | the file that a broker starts with |
 //! | `listen.rs` | how it listens at the addresses in that |
+//! | `accepted.rs` | [`Accepted`]: what the system keeps for a connection there, and how that ends |
 //! | `status.rs` | what a node and its cluster say of themselves |
 //! | `formation.rs` | how a cluster is formed, once |
 //! | `archive.rs` | where a cluster's archive is, how it is with it, and backups |
@@ -24,6 +25,7 @@
 //!
 //! All types are the JSON of `/admin/v1/…`; fields are only ever added, and a reader passes over fields unknown to it.
 
+mod accepted;
 mod archive;
 mod client;
 mod configuration;
@@ -40,6 +42,7 @@ mod status;
 mod topic;
 mod user;
 
+pub use accepted::{Accepted, Lent};
 pub use archive::{
     ArchiveConfiguration, ArchiveDestination, ArchiveView, BackupRemoval, BackupRequest, BackupState, BackupView,
     RestorationView, RestoreOrder,

@@ -122,8 +122,16 @@ pub(crate) struct Door<B> {
     entry: Entry,
 }
 
+impl<B> Door<B> {
+    /// Holds its place for longer than the door is there.
+    pub(crate) fn entry(&self) -> Entry {
+        self.entry.clone()
+    }
+}
+
+/// The place of a client, or that it has none.
 #[derive(Clone)]
-enum Entry {
+pub(crate) enum Entry {
     Open(Arc<Place>),
     /// Why; with the turn to be told so, which is held until then.
     Closed {

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use ferrymq_admin_api::{Accepted, Lent};
 use ferrymq_amqp::Settings;
 use ferrymq_core::Broker;
 use ferrymq_tls::{AcceptError, ClientSide, Reloaded};
@@ -34,11 +35,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const IDLE: Duration = Duration::from_secs(60);
 const ASK_EVERY: Duration = Duration::from_secs(15);
 const ASKED: u32 = 4;
-
-/// Bytes that the system takes for a client and cannot send yet. What else the client does not read waits here, where it is
-/// counted: the system would keep megabytes, in the memory of the container. A single connection is no slower for it.
-#[cfg(target_os = "linux")]
-const NOT_SENT: u32 = 128 * 1024;
 
 /// What a listener needs that speaks TLS.
 #[derive(Clone)]
@@ -139,12 +135,8 @@ pub(crate) async fn amqp<B: Broker>(
     }
 }
 
-/// Sends what there is at once, keeps little that cannot be sent, and finds out when the other end is gone without a word.
+/// Finds out when the other end is gone without a word.
 fn prepare(socket: &TcpStream) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    // A system that does not know of it does without.
-    #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(socket).set_tcp_notsent_lowat(NOT_SENT);
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, IDLE)?;
     sockopt::set_tcp_keepintvl(socket, ASK_EVERY)?;
@@ -152,10 +144,10 @@ fn prepare(socket: &TcpStream) -> io::Result<()> {
 }
 
 /// Whether the other end has gone, though there may be something left to read.
-fn has_gone(socket: &TcpStream) -> bool {
+fn has_gone(socket: &Lent) -> bool {
     // Nobody is to be woken: it is only looked at what is known.
     let mut now = Context::from_waker(Waker::noop());
-    let ready = pin!(socket.ready(Interest::READABLE)).poll(&mut now);
+    let ready = pin!(socket.socket().ready(Interest::READABLE)).poll(&mut now);
     matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
@@ -168,6 +160,9 @@ async fn serve<B: Broker>(
 ) {
     let Clients { settings, admission, stop, .. } = clients;
     let Admitted { door, lost } = admitted;
+    let (accepted, socket) = Accepted::new(socket);
+    // The place is held for as long as the system keeps something for this client.
+    let _entry = door.entry();
     // In a box each: it has room for all that a client may ask for, which every layer around it would have once more, and so
     // would clients without TLS for what that takes. Thousands are idle.
     let served = async {
@@ -175,15 +170,17 @@ async fn serve<B: Broker>(
             None => Box::pin(ferrymq_amqp::serve_watched(door, socket, has_gone, address, settings, stop)).await,
             Some(tls) => Box::pin(secured(tls, door, socket, address, settings, stop)).await,
         }
+        accepted.drain().await;
     };
     admission.serve(lost, served).await;
+    accepted.close();
 }
 
 /// Serves one client over TLS. Its handshake has as much time as that of AMQP after it.
 async fn secured<B: Broker>(
     tls: Secured,
     door: Door<B>,
-    socket: TcpStream,
+    socket: Lent,
     address: SocketAddr,
     settings: Arc<Settings>,
     told: watch::Receiver<bool>,
@@ -235,18 +232,29 @@ mod tests {
     }
 
     #[cfg(target_os = "linux")]
-    #[tokio::test]
-    async fn what_a_client_does_not_read_is_not_left_with_the_system() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let accept = async { listener.accept().await.unwrap().0 };
-        let (_client, accepted) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), accept);
-        prepare(&accepted).unwrap();
-        accepted.writable().await.unwrap();
-        let mut taken = 0;
-        while let Ok(written) = accepted.try_write(&[0; 64 << 10]) {
-            taken += written;
-        }
-        assert!(taken < 1 << 20, "{taken} bytes");
+    #[tokio::test(start_paused = true)]
+    async fn who_goes_with_something_unread_has_its_place_until_it_is_reset() {
+        let (listener, client) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), tokio::net::TcpSocket::new_v4().unwrap());
+        client.set_recv_buffer_size(4096).unwrap();
+        let mut client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut socket, address) = listener.accept().await.unwrap();
+        assert!(socket.write(&[0; 64 << 10]).await.unwrap() > 16 << 10);
+        client.shutdown().await.unwrap();
+        let places = MostPlaces { all: 1, of_one_address: 1, of_strangers: 1, patience: Duration::ZERO };
+        let (admission, (_stop, stop)) =
+            (Arc::new(Admission::new(places, Descriptors::raise())), watch::channel(false));
+        let clients =
+            Clients { broker: FakeBroker::new(), settings: Arc::default(), admission: admission.clone(), stop };
+        let admitted = admission.admit(&socket, address, clients.broker.clone()).unwrap();
+        let serving = tokio::spawn(serve(admitted, None, socket, address, clients));
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        assert!(!serving.is_finished());
+
+        let (_next, begun) = (admission.admit(&client, address, ()).unwrap(), tokio::time::Instant::now());
+        serving.await.unwrap();
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+        assert_eq!(client.read_to_end(&mut Vec::new()).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
     }
 
     #[tokio::test]
@@ -270,6 +278,7 @@ mod tests {
         let mut client = client.unwrap();
         client.write_all(b"not read").await.unwrap();
         accepted.readable().await.unwrap();
+        let (_kept, accepted) = Accepted::new(accepted);
         assert!(!has_gone(&accepted));
         drop(client);
         while !has_gone(&accepted) {

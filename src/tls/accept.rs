@@ -1,8 +1,12 @@
 //! Accepting TLS on a socket: bounded in time, and clear about whoever speaks none.
 
-use std::{io, time::Duration};
+use std::{borrow::Borrow, io, time::Duration};
 
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{Guarded, HANDSHAKE_BYTE};
@@ -26,13 +30,13 @@ pub enum AcceptError {
 /// # Errors
 ///
 /// [`AcceptError`].
-pub async fn accept(
+pub async fn accept<T: AsyncRead + AsyncWrite + Borrow<TcpStream> + Unpin>(
     acceptor: &TlsAcceptor,
-    socket: TcpStream,
+    socket: T,
     limit: Duration,
-) -> Result<Guarded<TcpStream>, AcceptError> {
+) -> Result<Guarded<T>, AcceptError> {
     let handshake = async {
-        if !begins_with_tls(&socket).await? {
+        if !begins_with_tls(socket.borrow()).await? {
             return Err(AcceptError::Plain);
         }
         Ok(Guarded::accept(acceptor, socket).await?)
