@@ -3,7 +3,7 @@
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
-use ferrymq_admin_api::AdminPort;
+use ferrymq_admin_api::{Accepted, AdminPort, Lent};
 use ferrymq_core::{MostPlaces, Places, unless_lost};
 use ferrymq_tls::{ClusterSide, Reloaded};
 use hyper::server::conn::http1;
@@ -13,7 +13,7 @@ use hyper_util::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::watch,
     task::JoinSet,
     time::timeout,
@@ -85,15 +85,18 @@ async fn accept(
                     Ok((place, lost)) => {
                         let (app, stopping, tls) = (app.clone(), stopping.clone(), tls.clone());
                         tasks.spawn(async move {
+                            let (accepted, stream) = Accepted::new(stream);
                             let served = async {
                                 match tls {
                                     None => connection(stream, app, stopping).await,
                                     Some(tls) => secured(stream, &tls, app, stopping).await,
                                 }
+                                accepted.drain().await;
                             };
                             if unless_lost(lost, served).await.is_none() {
                                 tracing::debug!("an HTTP connection was closed: another one needs its place");
                             }
+                            accepted.close();
                             drop(place);
                         });
                     }
@@ -115,7 +118,7 @@ async fn accept(
 }
 
 /// Serves one connection over TLS.
-async fn secured(stream: TcpStream, tls: &Reloaded<ClusterSide>, app: Router, mut stopping: watch::Receiver<()>) {
+async fn secured(stream: Lent, tls: &Reloaded<ClusterSide>, app: Router, mut stopping: watch::Receiver<()>) {
     let Some(side) = tls.current() else {
         tracing::warn!(problem = tls.problem(), "an admin connection was closed: there is no certificate");
         return;

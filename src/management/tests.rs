@@ -323,6 +323,40 @@ impl MetricsPort for FakeMetrics {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_slow_client_gets_all_of_a_page_and_one_that_loses_its_place_leaves_nothing_of_it_behind() {
+    #[derive(Clone)]
+    struct Large;
+
+    impl MetricsPort for Large {
+        fn totals(&self) -> Result<String, String> {
+            Ok("#".repeat(100_000))
+        }
+
+        fn per_object(&self, _: &str) -> Result<String, String> {
+            self.totals()
+        }
+    }
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let served = tokio::spawn(serve_metrics(listener, Large, std::future::pending()));
+    let mut clients = Vec::new();
+    for _ in 0..=ferrymq_core::MostPlaces::PROBED.of_one_address {
+        let client = tokio::net::TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(4096).unwrap();
+        let mut client = client.connect(address).await.unwrap();
+        client.write_all(b"GET /metrics HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+        client.read_u8().await.unwrap();
+        clients.push(client);
+    }
+    assert!(clients.last_mut().unwrap().read_to_end(&mut Vec::new()).await.unwrap() > 100_000);
+    let error = clients[0].read_to_end(&mut Vec::new()).await.unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
+    served.abort();
+}
+
 #[tokio::test]
 async fn metrics_are_served_to_whoever_asks_and_nothing_else_is() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

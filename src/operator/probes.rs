@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_admin_api::listen;
+use ferrymq_admin_api::{Accepted, Lent, listen};
 use ferrymq_core::{MostPlaces, Places, unless_lost};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     time::timeout,
 };
 
@@ -21,6 +21,10 @@ use crate::{
     error::OperatorError,
     metrics::{CONTENT, Metrics},
 };
+
+/// The longest that a client may take to send its request, and to take the answer but for what the system keeps of it.
+const REQUEST_LIMIT: Duration = Duration::from_secs(2);
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// Whether the operator is ready: it reaches the API server, or waits for the lease of another.
 #[derive(Debug, Clone, Default)]
@@ -94,14 +98,20 @@ async fn accept(listener: TcpListener, answer: impl Fn(&str) -> Answer + Clone +
         let Ok((place, lost)) = places.take(address.ip(), true) else { continue };
         let answer = answer.clone();
         tokio::spawn(async move {
-            // Who asks and does not wait for the answer has none.
-            let _ = unless_lost(lost, timeout(Duration::from_secs(2), say(socket, answer))).await;
+            let (accepted, socket) = Accepted::new(socket);
+            let served = async {
+                // Who asks and does not wait for the answer has none.
+                let _ = say(socket, answer).await;
+                accepted.drain().await;
+            };
+            unless_lost(lost, served).await;
+            accepted.close();
             drop(place);
         });
     }
 }
 
-async fn say(mut socket: TcpStream, answer: impl Fn(&str) -> Answer) -> std::io::Result<()> {
+async fn read_request(socket: &mut Lent) -> std::io::Result<String> {
     let mut request = [0; 2_048];
     let mut read = 0;
     while read < request.len() && !request.windows(4).any(|end| end == b"\r\n\r\n") {
@@ -111,18 +121,24 @@ async fn say(mut socket: TcpStream, answer: impl Fn(&str) -> Answer) -> std::io:
             count => read += count,
         }
     }
-    let request = String::from_utf8_lossy(request.get(..read).unwrap_or_default()).into_owned();
+    Ok(String::from_utf8_lossy(request.get(..read).unwrap_or_default()).into_owned())
+}
+
+async fn say(mut socket: Lent, answer: impl Fn(&str) -> Answer) -> std::io::Result<()> {
+    let request = timeout(REQUEST_LIMIT, read_request(&mut socket)).await??;
     let Answer { status, content, body } = answer(request.split(' ').nth(1).unwrap_or_default());
     let answer = format!(
         "HTTP/1.1 {status}\r\ncontent-type: {content}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
         body.len()
     );
-    socket.write_all(answer.as_bytes()).await?;
-    socket.shutdown().await
+    drop(body);
+    timeout(ANSWER_LIMIT, socket.write_all(answer.as_bytes())).await?
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::net::TcpStream;
+
     use super::*;
 
     #[tokio::test]
@@ -139,6 +155,27 @@ mod tests {
         let mut said = String::new();
         kubelet.read_to_string(&mut said).await.unwrap();
         assert!(said.starts_with("HTTP/1.1 200 OK"), "{said}");
+        served.abort();
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_slow_client_gets_all_of_a_page_and_one_that_loses_its_place_leaves_nothing_of_it_behind() {
+        let listener = listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let served = tokio::spawn(accept(listener, |_| Answer::text("200 OK", &"#".repeat(100_000))));
+        let mut clients = Vec::new();
+        for _ in 0..=MostPlaces::PROBED.of_one_address {
+            let client = tokio::net::TcpSocket::new_v4().unwrap();
+            client.set_recv_buffer_size(4096).unwrap();
+            let mut client = client.connect(address).await.unwrap();
+            client.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").await.unwrap();
+            client.read_u8().await.unwrap();
+            clients.push(client);
+        }
+        assert!(clients.last_mut().unwrap().read_to_end(&mut Vec::new()).await.unwrap() > 100_000);
+        let error = clients[0].read_to_end(&mut Vec::new()).await.unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset);
         served.abort();
     }
 }
