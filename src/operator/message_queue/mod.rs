@@ -27,6 +27,7 @@ mod reclaim;
 pub(crate) mod refusals;
 pub(crate) mod remembered;
 pub(crate) mod restart;
+mod room;
 pub(crate) mod scale;
 mod scaling;
 mod second_owner;

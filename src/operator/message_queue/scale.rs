@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, reclaim, restart, shrink, unformed, volumes},
+    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unformed},
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -128,7 +128,7 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
         return Scale { replicas: started(brokers), step: clear(observed, &members).unwrap_or(step) };
     }
     // Only before one is emptied: what moves is there twice for a while.
-    let step = match (step(wanted, view), no_room(wanted, observed, &members)) {
+    let step = match (step(wanted, view), room::no_room(wanted, observed, &members)) {
         (Some(Step::Tell { draining: true, .. }), Some(why)) => Some(Step::Refused { why, undo: None }),
         (step, _) => step.or_else(|| clear(observed, &members)),
     };
@@ -266,22 +266,6 @@ fn refusal(cluster: &Cluster, view: &ClusterStatus, needed: u32) -> Option<Strin
     })
 }
 
-/// Why the brokers that stay cannot take what all have now, as far as their disks say.
-fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>) -> Option<String> {
-    let each = volumes::used_by(members, observed).checked_div(u64::from(wanted))?;
-    let staying = (0..wanted).filter_map(|ordinal| volumes::own_disk(observed, ordinal));
-    let smallest = staying.map(|disk| disk.capacity_bytes).min()?;
-    let percent = each.saturating_mul(100).checked_div(smallest)?;
-    (each > volumes::room(smallest)).then(|| {
-        format!(
-            "cannot go from {} brokers to {wanted}: the volumes of those that stay would be {percent} % full, with {} MiB \
-             free; consume what waits, or set storage.size or replicas to more",
-            members.len(),
-            smallest.saturating_sub(each) >> 20
-        )
-    })
-}
-
 /// The most mirrors that any of these shards has, but for the catalogue.
 pub(crate) fn most_mirrors<'a>(shards: impl Iterator<Item = &'a ShardView>) -> u32 {
     let shards = shards.filter(|shard| shard.id != 0);
@@ -294,12 +278,13 @@ pub(crate) fn is_emptied(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// How far it is, as a sentence.
-pub(crate) fn progress(cluster: &Cluster, waits: &[(u32, u32)]) -> String {
+pub(crate) fn progress(cluster: &Cluster, observed: &Observed, waits: &[(u32, u32)]) -> String {
     let names = waits.iter().map(|(ordinal, shards)| {
         let name = names::pod(&cluster.name, *ordinal);
         format!("{name} still holds {shards} shards")
     });
-    format!("brokers are emptied before they go: {}", names.collect::<Vec<_>>().join(", "))
+    let short = room::runs_short(cluster, observed).map(|short| format!("; {short}")).unwrap_or_default();
+    format!("brokers are emptied before they go: {}{short}", names.collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

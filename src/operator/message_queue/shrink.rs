@@ -12,6 +12,7 @@ use kube::ResourceExt;
 use crate::{
     message_queue::{
         dereference::Observed,
+        room,
         scale::{Step, is_emptied, most_mirrors, pods_for, take_out},
         trial::CLAIM_GOES,
         volumes::{self, Size},
@@ -55,7 +56,7 @@ pub(crate) fn next(
     let helper = wanted <= most_mirrors(view.shards.iter());
     let brokers = if helper { wanted + 1 } else { wanted };
     if draining(view, wanted).is_none()
-        && let Some(why) = no_room_meanwhile(brokers, observed, &size, members)
+        && let Some(why) = no_room_meanwhile(brokers, &large, observed, &size, members)
     {
         return Some((wanted, Step::TooFull { why, undo: None }));
     }
@@ -70,7 +71,7 @@ pub(crate) fn next(
         return node.reachable.then_some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
     }
     // Also while one is being emptied, whose share may be on its way to the one that is away.
-    if is_held_up_by_surplus(brokers, view) && no_room_meanwhile(brokers, observed, &size, members).is_none() {
+    if is_held_up_by_surplus(brokers, view) && no_room_meanwhile(brokers, &large, observed, &size, members).is_none() {
         return take_out(brokers, view).map(|step| (brokers, step));
     }
     let all_in = (0..brokers).all(|ordinal| members.contains(&ordinal));
@@ -152,17 +153,24 @@ fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u3
     })
 }
 
-/// Why none of so many brokers can be emptied: the others have all that there is meanwhile. Members beyond these are no room, as
-/// they are to go, and may be being emptied already.
-fn no_room_meanwhile(brokers: u32, observed: &Observed, size: &Size, members: &BTreeSet<u32>) -> Option<String> {
-    let all = volumes::used_by(members, observed);
-    let each = all.checked_div(u64::from(brokers.saturating_sub(1)))?;
-    (each > volumes::room(volumes::usable(size, observed))).then(|| {
+/// Why those of so many brokers that have large volumes cannot be emptied in turn: the others have all that there is meanwhile.
+/// Members beyond these are no room, as they are to go, and may be being emptied already.
+fn no_room_meanwhile(
+    brokers: u32,
+    large: &[u32],
+    observed: &Observed,
+    size: &Size,
+    members: &BTreeSet<u32>,
+) -> Option<String> {
+    let without = |emptied: u32| room::fullest((0..brokers).filter(|other| *other != emptied), members, observed);
+    let share = large.iter().copied().filter_map(without).max_by_key(|share| share.bytes)?;
+    (share.bytes > volumes::room(volumes::usable(size, observed))).then(|| {
         format!(
-            "volumes of {} would be nearly full, or more than that: without those that are emptied, each broker has {} MiB; \
+            "volumes of {} would be nearly full, or more than that: without those that are emptied, a broker has {} MiB{}; \
              consume what waits, or set storage.size to more",
             size.text,
-            each >> 20
+            share.bytes >> 20,
+            share.cause()
         )
     })
 }

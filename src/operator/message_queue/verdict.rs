@@ -251,7 +251,9 @@ fn going(cluster: &Cluster, observed: &Observed, plan: &Plan) -> Option<String> 
         Step::Tell { ordinal, draining: true } if goes(ordinal) => {
             Some(format!("{} is to be emptied before it goes", name(ordinal)))
         }
-        Step::Wait(waits) if waits.iter().any(|(ordinal, _)| goes(ordinal)) => Some(scale::progress(cluster, waits)),
+        Step::Wait(waits) if waits.iter().any(|(ordinal, _)| goes(ordinal)) => {
+            Some(scale::progress(cluster, observed, waits))
+        }
         Step::Remove(ordinal) if goes(ordinal) => {
             Some(format!("{} holds nothing any more, and leaves the cluster", name(ordinal)))
         }

@@ -1,0 +1,242 @@
+//! Whether the brokers that stay have room for what those hold that are emptied. Pure.
+//!
+//! Brokers put a shard into as many zones as there are, and only then to who has the least. So they have the same only where
+//! their zones allow it: with three mirrors and three zones, a broker that is alone in its zone has a mirror of everything.
+//! Nobody says how large a shard is: all count as alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferrymq_api::Cluster;
+
+use crate::{
+    message_queue::{dereference::Observed, volumes},
+    names,
+};
+
+/// What the fullest broker would have on its disk.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Share {
+    pub(super) bytes: u64,
+    /// It is more than the average.
+    is_by_zones: bool,
+}
+
+impl Share {
+    /// Why it is so much, as the end of a sentence; nothing where it is the average.
+    pub(super) fn cause(self) -> &'static str {
+        if self.is_by_zones { ", as mirrors are spread over zones, and some of these have fewer brokers" } else { "" }
+    }
+}
+
+/// The share of the fullest of these brokers, once they hold all that the members have now.
+pub(super) fn fullest(
+    staying: impl Iterator<Item = u32>,
+    members: &BTreeSet<u32>,
+    observed: &Observed,
+) -> Option<Share> {
+    let all = volumes::used_by(members, observed);
+    let zones = brokers_by_zone(staying, observed);
+    let average = all.checked_div(zones.iter().sum())?;
+    // Where shards differ in their number of mirrors, all may be in those that are spread least evenly.
+    let shards = observed.view.iter().flat_map(|view| &view.shards).filter(|shard| shard.id != 0 && !shard.removable);
+    let mirrors: BTreeSet<usize> = shards.map(|shard| shard.placed_on.len()).collect();
+    let bytes = mirrors.into_iter().filter_map(|mirrors| forced(all, mirrors, &zones)).fold(average, u64::max);
+    Some(Share { bytes, is_by_zones: bytes > average })
+}
+
+/// How many of these brokers each zone has, the smallest first. One without a zone is in one of its own, as brokers count it.
+fn brokers_by_zone(staying: impl Iterator<Item = u32>, observed: &Observed) -> Vec<u64> {
+    let mut named: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut zones = Vec::new();
+    for ordinal in staying {
+        let node = observed.view.iter().flat_map(|view| &view.nodes).find(|node| node.ordinal == ordinal);
+        match node.and_then(|node| node.zone.as_deref()) {
+            Some(zone) => *named.entry(zone).or_default() += 1,
+            None => zones.push(1),
+        }
+    }
+    zones.extend(named.into_values());
+    zones.sort_unstable();
+    zones
+}
+
+/// How much of all these bytes, which are so many mirrors of everything, these zones force on one broker.
+fn forced(all: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
+    let one_mirror = all.checked_div(u64::try_from(mirrors).ok()?)?;
+    let Some(spare) = zones.len().checked_sub(mirrors) else {
+        // Each zone has at least one mirror of everything.
+        return one_mirror.checked_div(*zones.first()?);
+    };
+    // No zone has more than one. So what the largest zones cannot take is left to the smallest: one mirror to the spare zones and
+    // one more, two mirrors to these and the next, and so on.
+    let shares = (1..=mirrors).filter_map(|left| {
+        let brokers: u64 = zones.iter().take(spare + left).sum();
+        one_mirror.saturating_mul(u64::try_from(left).ok()?).checked_div(brokers)
+    });
+    shares.max()
+}
+
+/// Why the brokers that stay cannot take what all have now, as far as their disks say.
+pub(super) fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>) -> Option<String> {
+    // What is left on the disk of one that is emptied already goes nowhere: the others have it.
+    let nodes = observed.view.iter().flat_map(|view| &view.nodes);
+    let holders = nodes.filter(|node| !node.draining || node.replicas > 0).map(|node| node.ordinal);
+    let share = fullest(0..wanted, &holders.collect(), observed)?;
+    let staying = (0..wanted).filter_map(|ordinal| volumes::own_disk(observed, ordinal));
+    let smallest = staying.map(|disk| disk.capacity_bytes).min()?;
+    let percent = share.bytes.saturating_mul(100).checked_div(smallest)?;
+    (share.bytes > volumes::room(smallest)).then(|| {
+        format!(
+            "cannot go from {} brokers to {wanted}: volumes of those that stay would be {percent} % full, with {} MiB \
+             free{}; consume what waits, or set storage.size or replicas to more",
+            members.len(),
+            smallest.saturating_sub(share.bytes) >> 20,
+            share.cause()
+        )
+    })
+}
+
+/// Who stays and has got more than was reckoned with, as a sentence that says what to do.
+///
+/// The drain is not taken back for it. Who stays after all gets as many shards as the others, but not those that it had, and
+/// keeps what cannot move to a full disk: it may fill too. And with room again the same drain would begin, over and over.
+pub(super) fn runs_short(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let is_short = |ordinal: &u32| {
+        volumes::own_disk(observed, *ordinal).is_some_and(|disk| disk.used_bytes > volumes::room(disk.capacity_bytes))
+    };
+    let short: Vec<String> =
+        (0..cluster.replicas).filter(is_short).map(|ordinal| names::pod(&cluster.name, ordinal)).collect();
+    let field = if cluster.storage.grow_limit.is_some() { "storage.autoGrow.limit" } else { "storage.size" };
+    (!short.is_empty()).then(|| {
+        format!(
+            "room runs short on {}: no shard moves to a disk that is full, and publishers are held back then; consume what \
+             waits, or raise {field}",
+            short.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_admin_api::{DiskUse, NodeStatus, NodeView, Phase, ShardView};
+    use ferrymq_api::{ConditionType, Reason};
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        fixture::{cluster, node, plan, rolling, shard, view},
+        message_queue::{
+            act::Done,
+            forming::Forming,
+            plan::Plan,
+            scale::{Step, decide},
+            verdict,
+        },
+    };
+
+    /// A broker for each letter, which is its zone (`-` is none), with a disk of 2000 MiB that is so full; three mirrors.
+    fn spread(zones: &str, percent: u64) -> Observed {
+        let mut observed = rolling(["new", "new", "new"]);
+        let mut seen = view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]);
+        let pattern = seen.nodes.first().cloned().unwrap();
+        seen.nodes.clear();
+        for (ordinal, zone) in (0_u32..).zip(zones.chars()) {
+            let zone = (zone != '-').then(|| zone.to_string());
+            seen.nodes.push(NodeView { id: u64::from(ordinal) + 1, ordinal, zone, ..pattern.clone() });
+            let claim = json!({"metadata": {}, "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+                "status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}});
+            observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());
+            let disk = Some(DiskUse { used_bytes: (20 * percent) << 20, capacity_bytes: 2000 << 20 });
+            observed.brokers.insert(ordinal, Ok(NodeStatus { disk, ..node(ordinal, Phase::Serving, Some("c")) }));
+        }
+        observed.view = Some(seen);
+        observed
+    }
+
+    fn wanted(replicas: u32, size: &str) -> Cluster {
+        cluster(&format!("{{replicas: {replicas}, storage: {{size: {size}}}}}"))
+    }
+
+    const BEGINS: Step = Step::Tell { ordinal: 5, draining: true };
+
+    #[test]
+    fn nobody_goes_whose_share_those_that_stay_in_its_zone_have_no_room_for() {
+        let step = |zones: &str, percent: u64| decide(&wanted(5, "2Gi"), &spread(zones, percent)).step;
+        let Step::Refused { why, undo: None } = step("abcabc", 55) else { panic!("it is begun") };
+        assert!(why.contains("110 %") && why.contains("zones"), "{why}");
+        assert_eq!(step("abcabc", 40), BEGINS);
+        for zones in ["------", "aaaaaa", "abcdef", "abcdab", "ababab", "ababac"] {
+            assert_eq!(step(zones, 55), BEGINS, "{zones}");
+        }
+    }
+
+    #[test]
+    fn of_several_that_go_one_that_is_emptied_already_keeps_no_other() {
+        let step = |held: u32| {
+            // The last one's share is on the third as well.
+            let mut observed = spread("abcabc", 36);
+            let disk = Some(DiskUse { used_bytes: 1440 << 20, capacity_bytes: 2000 << 20 });
+            observed.brokers.get_mut(&2).unwrap().as_mut().unwrap().disk = disk;
+            let last = observed.view.as_mut().unwrap().nodes.last_mut().unwrap();
+            last.draining = true;
+            last.replicas = held;
+            decide(&wanted(4, "2Gi"), &observed).step
+        };
+        assert!(matches!(step(1), Step::Refused { undo: None, .. }), "nobody says how much of it has moved");
+        assert_eq!(step(0), Step::Tell { ordinal: 4, draining: true });
+    }
+
+    #[test]
+    fn the_fullest_broker_has_the_average_unless_zones_force_more_on_it() {
+        // Six brokers have 1200 MiB each: one mirror of everything is 2400 MiB.
+        for (zones, staying, mebibytes) in [
+            ("------", 5, 1440),
+            ("abcdea", 5, 1440),
+            ("aabbcc", 4, 1800),
+            ("abcabc", 5, 2400),
+            ("abcabc", 3, 2400),
+            ("aaaabb", 5, 2400),
+            ("abcdab", 5, 1600),
+            ("aabb-c", 5, 2400),
+        ] {
+            let share = fullest(0..staying, &(0..6).collect(), &spread(zones, 60)).unwrap();
+            assert_eq!(share.bytes >> 20, mebibytes, "{staying} of {zones}");
+        }
+    }
+
+    #[test]
+    fn neither_the_catalogue_nor_shards_without_queues_are_taken_for_what_fills_the_disks() {
+        let mut observed = spread("abcabc", 55);
+        let three = [1, 2, 3];
+        let unused = ShardView { removable: true, ..shard(2, &three, &three) };
+        observed.view.as_mut().unwrap().shards = vec![shard(0, &three, &three), shard(1, &[1], &[1]), unused];
+        assert_eq!(decide(&wanted(5, "2Gi"), &observed).step, BEGINS);
+    }
+
+    #[test]
+    fn no_volume_is_replaced_whose_share_the_others_in_its_zone_have_no_room_for() {
+        let step = |zones: &str, percent: u64| decide(&wanted(6, "1Gi"), &spread(zones, percent)).step;
+        assert!(matches!(step("abcabc", 25), Step::TooFull { why, undo: None } if why.contains("1000 MiB")));
+        assert_eq!(step("abcabc", 20), BEGINS);
+        assert_eq!(step("------", 25), BEGINS);
+    }
+
+    #[test]
+    fn a_drain_that_fills_a_broker_which_stays_says_what_to_do() {
+        let said = |percent: u64| {
+            let mut observed = spread("abcabc", 30);
+            observed.view.as_mut().unwrap().nodes[5].draining = true;
+            let disk = Some(DiskUse { used_bytes: (20 * percent) << 20, capacity_bytes: 2000 << 20 });
+            observed.brokers.get_mut(&2).unwrap().as_mut().unwrap().disk = disk;
+            let cluster = wanted(5, "2Gi");
+            let plan = Plan { forming: Forming::Done, scale: decide(&cluster, &observed), ..plan(&cluster) };
+            let verdicts = verdict::judge(&cluster, &observed, &plan, &Done::default(), None);
+            let scale = verdicts.into_iter().find(|it| it.kind == ConditionType::ScaleComplete).unwrap();
+            assert_eq!(scale.reason, Reason::ScalingDown);
+            scale.message
+        };
+        assert!(!said(80).contains("room"));
+        let message = said(81);
+        assert!(message.contains("short on orders-2:") && message.contains("raise storage.size"), "{message}");
+    }
+}
