@@ -30,6 +30,8 @@ pub(crate) struct Journal {
     pub(crate) room: Option<u64>,
     /// Publishers wait for more of them.
     pub(crate) is_short: bool,
+    /// Bytes that its newest segment still takes.
+    pub(crate) left: u64,
     /// Bytes that were written by cleaning.
     pub(crate) written_again: u64,
     /// Bytes that were written by others, and those that there were before.
@@ -70,9 +72,12 @@ impl Journal {
     ///
     /// Less than a segment is never enough: consumers may be at the oldest one, and what they take from the journal's end instead
     /// frees nothing.
+    ///
+    /// In the last segment, what is live of it may take half of what is left, and is not taken to shrink: consumers need the rest
+    /// meanwhile, and for good where something else holds the oldest segment.
     fn in_the_way<'a>(&self, sealed: &'a [SegmentUse]) -> Option<&'a SegmentUse> {
         let oldest = sealed.first()?;
-        let fits = self.room.is_some_and(|room| room >= oldest.capacity);
+        let fits = self.room.is_some_and(|room| room >= oldest.capacity || oldest.live_bytes <= self.left / 2);
         let (mut live, mut released) = (0_u64, 0_u64);
         let pays = |segment: &SegmentUse| {
             live += segment.live_bytes;
@@ -170,7 +175,9 @@ mod tests {
         segments[2].live_bytes = 0;
         assert_eq!(full.clean_before(&segments), 8);
         assert_eq!(Journal { is_short: false, ..full }.clean_before(&segments), 0);
-        assert_eq!(Journal { room: Some(MIB), ..full }.clean_before(&segments), 0, "it might not fit");
+        let in_last_segment = |left| Journal { room: Some(MIB), left, ..full }.clean_before(&segments);
+        assert_eq!(in_last_segment(2000), 8);
+        assert_eq!(in_last_segment(1999), 0, "too little would be left for consumers");
     }
 
     #[test]

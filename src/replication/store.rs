@@ -285,6 +285,7 @@ impl Store {
             needed: self.needed_bytes(GroupLog::held_from),
             room: self.journal.room(),
             is_short: self.journal.is_short_of_space(),
+            left: self.journal.left_in_segment(),
             written_again,
             written: (self.found + self.journal.statistics().appended_bytes).saturating_sub(written_again),
         }

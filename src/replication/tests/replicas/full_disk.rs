@@ -147,6 +147,22 @@ async fn in_the_last_segment_the_oldest_is_cleaned_where_only_its_later_entries_
     .await;
 }
 
+/// As a dead letter before a backlog, of which far less than a fifth is consumed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_the_last_segment_one_old_word_does_not_keep_what_consumers_free() {
+    in_time(async {
+        // A segment has one of the long words.
+        let mut words = vec!["old".to_owned()];
+        words.extend(vec!["x".repeat(1_200_000); 40]);
+        let node = InLastSegment::new(SEGMENT_BYTES, words, 0, 1).await;
+        for _ in 0..3 {
+            say(&node.backlog, "-".to_owned()).await;
+        }
+        node.clean_until_a_segment_is_free().await;
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_that_comes_in_and_does_not_fit_leaves_nothing_on_a_full_disk() {
     in_time(async {
