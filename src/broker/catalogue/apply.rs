@@ -81,6 +81,7 @@ impl Catalogue {
             Command::RaiseLevel { to } => {
                 self.level = self.level.max(to);
                 self.keep_spread();
+                self.keep_pools_even();
                 Answer::Done
             }
             Command::GoOnWith { cluster_id, nodes } => self.go_on_with(cluster_id, &nodes),

@@ -9,6 +9,7 @@
 //! | `unchanged.rs` | commands of clients that would have none, and their answers |
 //! | `declared.rs` | the memory that exchanges, queues and bindings take |
 //! | `placement.rs` | which nodes hold which shards, and lead them |
+//! | `pools.rs` | each node's share of the shards with one number of mirrors |
 //! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
 //! | `unused.rs` | shards without queues that go, so that a node can be emptied |
 //! | `topics.rs` | the effect of declaring and removing a topic |
@@ -36,6 +37,7 @@ mod mirrors;
 mod offsets;
 mod parts;
 mod placement;
+mod pools;
 #[cfg(test)]
 mod recorded;
 mod records;
@@ -55,6 +57,7 @@ pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub(crate) use machine::CatalogueMachine;
 pub(crate) use offsets::LEVEL_OF_SKIPPING;
 pub(crate) use placement::LEVEL_OF_SPREADING;
+pub(crate) use pools::LEVEL_OF_POOLS;
 pub(crate) use records::{
     BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, ShardRecord, TopicBindingSpec, TopicQueueSpec,
     TopicSpec, UserRecord,

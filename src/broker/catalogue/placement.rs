@@ -8,6 +8,7 @@ use super::{
     Catalogue,
     apply::denied,
     command::{Answer, Denied},
+    pools::LEVEL_OF_POOLS,
     records::{NodeRecord, ShardRecord},
 };
 
@@ -238,7 +239,7 @@ impl Catalogue {
     }
 
     /// How many shards each node is to hold, of those that may hold any.
-    fn loads(&self) -> BTreeMap<u64, usize> {
+    pub(super) fn loads(&self) -> BTreeMap<u64, usize> {
         let mut loads: BTreeMap<u64, usize> = self.homes().map(|node| (node, 0)).collect();
         for node in self.records.shards.values().flat_map(|shard| &shard.placed_on) {
             if let Some(load) = loads.get_mut(node) {
@@ -266,13 +267,14 @@ impl Catalogue {
     }
 
     /// Where a shard's replica on `from` would best go, but for some nodes: over as many zones as there are, and to who has the
-    /// least.
+    /// least: from [`LEVEL_OF_POOLS`] on of its pool, and then of all.
     pub(super) fn replacement(&self, shard: u32, from: u64, but: &BTreeSet<u64>) -> Option<u64> {
         let shard = self.records.shards.get(&shard)?;
         let free = self.loads().into_iter().filter(|(node, _)| !shard.placed_on.contains(node) && !but.contains(node));
         let best = free.min_by_key(|(node, load)| {
             let zones = self.zones(&Self::moved(shard, from, *node));
-            (std::cmp::Reverse(zones), *load, *node)
+            let of_pool = (self.level >= LEVEL_OF_POOLS).then(|| self.load_in(shard.mirrors, *node));
+            (std::cmp::Reverse(zones), of_pool, *load, *node)
         });
         best.map(|(node, _)| node)
     }
@@ -302,7 +304,7 @@ impl Catalogue {
         if self.is_to_spread() {
             self.spread_over_zones();
         }
-        // Each step makes the loads more even, so there is an end.
+        // Each step makes the loads more even, those of a pool before those in all, so there is an end.
         while let Some((shard, from, to)) = self.replica_to_move() {
             self.move_replica(shard, from, to);
         }
@@ -351,15 +353,27 @@ impl Catalogue {
     }
 
     fn replica_to_move(&self) -> Option<(u32, u64, u64)> {
-        uneven(&self.loads()).into_iter().find_map(|(from, to)| {
-            let fits = |shard: &ShardRecord| {
-                shard.placed_on.contains(&from)
-                    && !shard.placed_on.contains(&to)
-                    && self.zones(&Self::moved(shard, from, to)) >= self.zones(&shard.placed_on)
-            };
-            let shard = self.records.shards.iter().find(|(_, shard)| fits(shard))?;
-            Some((*shard.0, from, to))
-        })
+        if self.level >= LEVEL_OF_POOLS {
+            return self.replica_to_move_by_pool();
+        }
+        uneven(&self.loads()).into_iter().find_map(|(from, to)| self.replica_that_fits(from, to, |_| true))
+    }
+
+    /// A replica of one of the shards that are `wanted`, which can go from one node to the other and be in no fewer zones.
+    pub(super) fn replica_that_fits(
+        &self,
+        from: u64,
+        to: u64,
+        wanted: impl Fn(&ShardRecord) -> bool,
+    ) -> Option<(u32, u64, u64)> {
+        let fits = |shard: &ShardRecord| {
+            shard.placed_on.contains(&from)
+                && !shard.placed_on.contains(&to)
+                && wanted(shard)
+                && self.zones(&Self::moved(shard, from, to)) >= self.zones(&shard.placed_on)
+        };
+        let shard = self.records.shards.iter().find(|(_, shard)| fits(shard))?;
+        Some((*shard.0, from, to))
     }
 
     fn leader_to_move(&self) -> Option<(u32, u64)> {
@@ -372,7 +386,7 @@ impl Catalogue {
 }
 
 /// From whom to whom something could go to make these more even: who has the most first, to who has the least first.
-fn uneven(loads: &BTreeMap<u64, usize>) -> Vec<(u64, u64)> {
+pub(super) fn uneven(loads: &BTreeMap<u64, usize>) -> Vec<(u64, u64)> {
     let mut by_load: Vec<(usize, u64)> = loads.iter().map(|(node, load)| (*load, *node)).collect();
     by_load.sort_unstable();
     let from_most = by_load.iter().rev();
