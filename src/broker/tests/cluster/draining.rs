@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use ferrymq_broker::{ClusterView, Formation, Node, NodeView, PlacementRefusal};
 
-use ferrymq_core::Session as _;
+use ferrymq_core::{QueueDeclaration, Session as _};
 use tokio::net::TcpListener;
 
 use crate::{Archives, Client, Cluster, SEGMENT_BYTES, bodies, in_time, reading, until};
@@ -170,6 +170,63 @@ async fn every_shard_is_in_all_zones_again_with_all_its_messages_once_the_drain_
         for ordinal in [0, 2] {
             cluster.stop(ordinal).await;
         }
+        assert_eq!(client.take_all(&queues, confirmed.len()).await, confirmed);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shards_with_one_mirror_are_shared_evenly_with_all_their_messages_once_a_fourth_node_is_in_a_zone() {
+    in_time(async {
+        let mut cluster = Cluster::unformed(4, SEGMENT_BYTES, Archives::default()).await;
+        let mut formation = cluster.formation();
+        formation.nodes.truncate(3);
+        for (node, zone) in formation.nodes.iter_mut().zip(["a", "b", "c"]) {
+            node.zone = Some(zone.into());
+        }
+        cluster.stop(3).await;
+        cluster.node(0).form(formation).await.unwrap();
+        cluster.all_serve().await;
+        let mut client = cluster.client(1).await;
+        let mut confirmed = BTreeSet::new();
+        for mirrors in [1, 3] {
+            // One in each shard.
+            for number in 0..12 {
+                let name = format!("q{mirrors}-{number}");
+                let declaration = QueueDeclaration { mirrors: Some(mirrors), ..crate::queue(&name) };
+                client.session.declare_queue(declaration).await.unwrap();
+                client.publish(&name, &name).await;
+                confirmed.insert(name);
+            }
+        }
+        client.all_confirmed().await;
+        cluster.all_healthy().await;
+        assert!(cluster.view(0).await.level < 7, "nothing is uneven yet");
+
+        cluster.start(3).await;
+        while cluster.seen(3).await.is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        cluster.node(0).set_zone(3, "a".into()).await.unwrap();
+        cluster.until_it_has(7).await;
+        cluster.all_serve().await;
+        // The view that is judged is one in which every shard has arrived.
+        let view = loop {
+            let view = cluster.view(0).await;
+            if view.shards.iter().all(|shard| shard.is_healthy() && shard.voters == shard.placed_on) {
+                break view;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        };
+
+        let single: Vec<_> = view.shards.iter().filter(|shard| shard.voters.len() == 1).collect();
+        assert_eq!(single.len(), 12);
+        for node in &view.nodes {
+            let held = single.iter().filter(|shard| shard.voters.contains(&node.id)).count();
+            assert!(held <= 4, "broker {} has {held} shards with one mirror", node.ordinal);
+        }
+        // Each message is the name of its queue.
+        let queues: Vec<&str> = confirmed.iter().map(String::as_str).collect();
         assert_eq!(client.take_all(&queues, confirmed.len()).await, confirmed);
     })
     .await;
