@@ -200,7 +200,8 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
     } else if let Some(mirrors) = view.fewer_mirrors.filter(|_| view.replicated) {
         let message = format!(
             "a queue has fewer mirrors than are asked for, only {mirrors}; unless brokers that were lost are yet to be replaced, \
-             it gets more only when it is emptied and deleted, and so made again"
+             it gets more only when it is emptied and deleted, and so made again. Bindings that clients made go with it: \
+             first read what docs/troubleshooting.md says for UnderReplicated"
         );
         (ConditionType::Replicated, Some(false), Reason::UnderReplicated, message)
     } else if view.replicated {
@@ -273,6 +274,7 @@ mod tests {
         let status = status(&Plan::Settled { view: Arc::new(view), default_mirrors: Some(3) });
         assert_eq!(status.mirrors, Some(1));
         assert_eq!(says(&status, ConditionType::Replicated), ("False".to_owned(), "UnderReplicated".to_owned()));
+        assert!(status.conditions.iter().any(|condition| condition.message.contains("Bindings that clients made")));
         assert_eq!(says(&status, ConditionType::Ready).0, "True");
     }
 
