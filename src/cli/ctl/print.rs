@@ -107,7 +107,9 @@ pub(super) fn topics(topics: &[TopicView]) -> String {
             row("", String::new(), String::new());
         }
         for queue in topic.queues.iter().chain(&topic.partitions) {
-            row(&queue.name, queue.messages.to_string(), queue.consumers.to_string());
+            // Only a leader counts them.
+            let messages = if queue.leader.is_some() { queue.messages.to_string() } else { "-".to_owned() };
+            row(&queue.name, messages, queue.consumers.to_string());
         }
     }
     table.to_string()
@@ -150,4 +152,24 @@ pub(super) fn safety(safety: &Safety) -> String {
 
 fn yes_or_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_queue_without_a_leader_is_not_shown_as_empty() {
+        let declaration = json!({"virtualHost": "/", "name": "orders", "owner": {"name": "shop/orders", "uid": "1"},
+            "adoption": "Refuse", "exchangeType": "topic"});
+        let queues = json!([{"name": "led", "messages": 0, "consumers": 0, "leader": 1},
+            {"name": "unled", "messages": 0, "consumers": 0}]);
+        let view =
+            json!({"declaration": declaration, "inSync": true, "drift": "", "replicated": false, "queues": queues});
+        let table = topics(&[serde_json::from_value(view).unwrap()]);
+        let messages: Vec<&str> = table.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
+        assert_eq!(messages, ["MESSAGES", "0", "-"]);
+    }
 }
