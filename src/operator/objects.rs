@@ -97,7 +97,7 @@ impl Object {
     pub(crate) fn new(kind: Kind, name: String, object: &impl Serialize) -> Result<Self, ReconcileError> {
         let mut value = serde_json::to_value(object)
             .map_err(|source| ReconcileError::Serialize { what: format!("{} {name}", kind.as_str()), source })?;
-        let written = fingerprint(&value);
+        let written = if kind == Kind::Secret { fingerprint(&without_values(&value)) } else { fingerprint(&value) };
         if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
             let annotations = metadata.entry("annotations").or_insert_with(|| Value::Object(serde_json::Map::new()));
             if let Some(annotations) = annotations.as_object_mut() {
@@ -111,6 +111,18 @@ impl Object {
     pub(crate) fn title(&self) -> String {
         format!("{} {}", self.kind.as_str(), self.name)
     }
+}
+
+/// A Secret with only the names of its keys: who sees its mark must not be able to try passwords against it. That a value has
+/// changed is seen by [`is_there`].
+fn without_values(secret: &Value) -> Value {
+    let mut secret = secret.clone();
+    if let Some(data) = secret.get_mut("data").and_then(Value::as_object_mut) {
+        for value in data.values_mut() {
+            *value = Value::Null;
+        }
+    }
+    secret
 }
 
 /// Whether all that is wanted is there. What is there besides (defaults, status, other writers' fields) is no difference;
@@ -305,6 +317,17 @@ mod tests {
         assert_eq!(difference(&wanted, &there).as_deref(), Some("spec.ports.1.port"));
         assert_eq!(difference(&wanted, &json!({"spec": {"type": "ClusterIP"}})).as_deref(), Some("spec"));
         assert_eq!(difference(&wanted, &wanted), None);
+    }
+
+    #[test]
+    fn the_mark_of_a_secret_tells_nothing_of_its_values() {
+        let secret = |data: Value| {
+            Object::new(Kind::Secret, "orders".to_owned(), &json!({"metadata": {}, "data": data})).unwrap().value
+        };
+        let (old, new) = (secret(json!({"password": "b2xk"})), secret(json!({"password": "bmV3"})));
+        assert_eq!(old["metadata"], new["metadata"]);
+        assert!(!is_there(&new, &old), "another password is written all the same");
+        assert_ne!(old["metadata"], secret(json!({"password": "b2xk", "ca.crt": "UEVN"}))["metadata"]);
     }
 
     #[test]
