@@ -286,10 +286,12 @@ fn record(id: &str, members: Vec<MemberRecord>, mirrors: Option<i32>) -> Formati
 }
 
 fn data_lost(recorded: &FormationRecord, cluster: &Cluster) -> String {
+    let beginning = if cluster.restore.is_some() { "the old backup in spec.restoreFrom" } else { "an empty cluster" };
+    let archive = if cluster.backup.is_some() { ", or with its own archive if restoreFrom names that" } else { "" };
     format!(
         "no broker has the data of cluster {} any more: all {} volumes are empty. Set replicas to 0, bring all volumes \
          back, and only then put replicas back; or delete this MessageQueue \
-         and make it again to begin with an empty cluster; until then nothing is formed",
+         and make it again to begin with {beginning}{archive}; until then nothing is formed",
         recorded.cluster_id, cluster.replicas
     )
 }

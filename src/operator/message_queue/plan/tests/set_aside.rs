@@ -53,6 +53,18 @@ fn volumes_with_data_that_was_set_aside_are_not_called_empty() {
 }
 
 #[test]
+fn where_volumes_are_empty_it_is_told_what_a_new_cluster_would_begin_with() {
+    let formed = json!({"clusterId": "c", "time": TIME, "complete": true});
+    let said = |spec: &str| told(decided(spec, formed.clone(), [0, 1, 2].map(empty)));
+    let plain = said(THREE);
+    assert!(plain.contains("begin with an empty cluster;"), "{plain}");
+    let restores = said(RESTORES);
+    assert!(restores.contains("begin with the old backup in spec.restoreFrom;"), "{restores}");
+    let archived = said("{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: a}}}}");
+    assert!(archived.contains("an empty cluster, or with its own archive"), "{archived}");
+}
+
+#[test]
 fn what_was_set_aside_holds_up_no_cluster_that_is_there_or_is_proven_never_to_have_been() {
     let serves = node(0, Phase::Serving, Some("c"));
     assert!(matches!(decided(THREE, Value::Null, [serves, empty(1), damaged(2)]), Forming::Adopt(_)));
