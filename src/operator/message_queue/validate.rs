@@ -87,7 +87,13 @@ fn of_others(cluster: &Cluster, title: &str, object: &DynamicObject, is_there: b
         }
         _ if is_going => Obstacle::Going(format!("{title} is being deleted; waiting until it is gone")),
         Some(owner) => {
-            Obstacle::NameTaken(format!("{title} belongs to {} {}; delete that one{otherwise}", owner.kind, owner.name))
+            let advice =
+                if is_there { "have that one call it otherwise" } else { "make this MessageQueue under another name" };
+            let keep = if is_there { otherwise } else { "" };
+            Obstacle::NameTaken(format!(
+                "{title} belongs to {} {}; {advice}. Deleting that owner can delete its volumes and all its data{keep}",
+                owner.kind, owner.name
+            ))
         }
         // It is not taken: labels can be anybody's, and who has put a Secret there knows what is in it.
         None if object.labels().get(CLUSTER_LABEL).is_some_and(|name| *name == cluster.name) => {
@@ -150,6 +156,14 @@ mod tests {
             let why = check(&resource, &observed).unwrap_err().to_string();
             assert!(!why.contains("under another name"), "{why}");
         }
+    }
+
+    #[test]
+    fn nobody_is_told_to_delete_the_owner_of_what_has_the_name() {
+        let owner = json!({"apiVersion": "v1", "kind": "Shop", "name": "shop", "uid": "o", "controller": true});
+        let why = said(json!({"name": "orders", "ownerReferences": [owner]})).to_string();
+        assert!(why.contains("Shop shop; make this MessageQueue under another name"), "{why}");
+        assert!(why.contains("can delete its volumes"), "{why}");
     }
 
     #[test]
