@@ -106,8 +106,10 @@ cluster:
 #       mirrors: 3                      # default: the cluster's
 #       partitions: 4                   # logs that can be read as streams; default: 0
 #       retention: {age: 7d, bytes: 10Gi}
-#       bindings:
+#       bindings:                       # lead to the queues, not to the partitions
 #         - {source: order-created, routingKey: "#"}
+#       queues:
+#         - name: audit-log
 #       deletionPolicy: Retain          # or Delete, or DeleteIfEmpty
 #       adoption: AdoptIfCompatible     # or Refuse
 topics: {}
