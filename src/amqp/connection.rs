@@ -60,6 +60,7 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
             () = let_go => Err(Stop::Unwelcome),
         }
     };
+    let mut is_logged = true;
     let ((mut wire, memory), stop, frame_max) = match opened {
         Ok(opened) => {
             tracing::debug!(%peer, user = %opened.peer.user, vhost = %opened.peer.virtual_host, "connection open");
@@ -76,10 +77,15 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
             // The session is dropped before the client is told that all is closed.
             (link.release(), stop, frame_max)
         }
-        // Strangers have small frames until they are gone: nothing else of them is waited for.
-        Err(stop) => ((wire, Some(settings.memory.share(Work::Reading))), stop, MINIMUM_FRAME_BYTES),
+        Err(stop) => {
+            is_logged = settings.failed_handshakes.is_news(peer.ip(), &reason(&stop));
+            // Strangers have small frames until they are gone: nothing else of them is waited for.
+            ((wire, Some(settings.memory.share(Work::Reading))), stop, MINIMUM_FRAME_BYTES)
+        }
     };
-    log(peer, &stop);
+    if is_logged {
+        log(peer, &stop);
+    }
     // Nobody is told why who left so much unread that there is no memory for it.
     if let Some(_memory) = memory {
         // Whoever does not listen any more must not keep the connection.
@@ -155,6 +161,15 @@ async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
         }
     }
     Ok(wire.shut_down().await?)
+}
+
+/// What tells one failed handshake from another.
+fn reason(stop: &Stop) -> String {
+    match stop {
+        Stop::Exception(exception) => exception.text(),
+        Stop::Socket(error) => error.to_string(),
+        other => format!("{other:?}"),
+    }
 }
 
 fn log(peer: SocketAddr, stop: &Stop) {

@@ -62,7 +62,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         biased;
         // A password may wait for its turn longer than a broker that stops waits for a client.
         () = leave::begun(shutdown.clone()) => Err(leave::farewell()),
-        login = log_in(broker, address, &start_ok, &capabilities) => login?,
+        login = log_in(broker, address, &start_ok, &capabilities, settings) => login?,
     };
 
     let heartbeat = u16::try_from(settings.heartbeat.as_secs()).unwrap_or(u16::MAX);
@@ -153,6 +153,7 @@ async fn log_in<B: Broker>(
     address: SocketAddr,
     start_ok: &ConnectionStartOk,
     capabilities: &Capabilities,
+    settings: &Settings,
 ) -> Result<Result<Identity, Exception>, Stop> {
     const START_OK: (u16, u16) = (10, 11);
     let mechanism = &start_ok.mechanism;
@@ -165,7 +166,9 @@ async fn log_in<B: Broker>(
     if let LoginRefused::Unavailable { .. } | LoginRefused::NoPlace(_) = &refused {
         return Ok(Err(Exception::new(Code::ConnectionForced, refused.to_string())));
     }
-    tracing::warn!(%address, %mechanism, "login refused: {refused}");
+    if settings.refused_logins.is_news(address, &refused.to_string()) {
+        tracing::warn!(%address, %mechanism, "login refused: {refused}");
+    }
     if !capabilities.authentication_failure_close {
         return Err(Stop::Unwelcome);
     }

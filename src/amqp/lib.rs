@@ -28,6 +28,7 @@
 //! | `convert.rs`, `arguments.rs` | between the protocol's words and the domain's |
 //! | `settings.rs` | what may be set of this protocol |
 //! | `counts.rs` | what only this protocol knows to count |
+//! | `complaints.rs` | what is wrong with others, told once a minute |
 //! | `fault.rs` | what goes wrong, as reply codes and sentences |
 //! | `codec/` | the bytes |
 //!
@@ -45,6 +46,7 @@ mod body;
 mod channel;
 mod clog;
 pub mod codec;
+mod complaints;
 mod confirms;
 mod connection;
 mod convert;
@@ -71,6 +73,7 @@ mod unread;
 mod unsettled;
 mod wire;
 
+pub use complaints::Complaints;
 pub use connection::{serve, serve_watched};
 pub use convert::check_publish;
 pub use counts::Counts;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::Memory;
 
-use crate::{Counts, Pace};
+use crate::{Complaints, Counts, Pace};
 
 /// [`Settings::frame_max`] of a broker.
 pub(crate) const FRAME_MAX: u32 = 131_072;
@@ -52,6 +52,10 @@ pub struct Settings {
     pub prefetch_pace: Pace,
     /// Where its connections are counted.
     pub counts: Arc<Counts>,
+    /// What was logged lately of connections that ended before they were open: anybody can make those, without end.
+    pub failed_handshakes: Arc<Complaints>,
+    /// The same for logins that were refused. Apart, so that a scan of ports does not hide who guesses passwords.
+    pub refused_logins: Arc<Complaints>,
 }
 
 impl Default for Settings {
@@ -73,6 +77,8 @@ impl Default for Settings {
             reserve_of_waiting: Memory::default(),
             prefetch_pace: Pace::default(),
             counts: Arc::default(),
+            failed_handshakes: Arc::default(),
+            refused_logins: Arc::default(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use ferrymq_amqp::Complaints;
 use ferrymq_core::{
     Broker, EventSender, Identity, Login, LoginRefused, Lost, MostPlaces, NoPlace, Place, Places, Refusal,
     VirtualHostName, unless_lost,
@@ -11,7 +12,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 
-use crate::{complaints::Complaints, descriptors::Descriptors};
+use crate::descriptors::Descriptors;
 
 /// Connections at a time. One address may have half of them, so that no client can keep all others out.
 const PLACES: MostPlaces =

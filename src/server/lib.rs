@@ -16,7 +16,6 @@
 //! | `listeners.rs` | clients' connections |
 //! | `admission.rs` | who is let in, and what the others are told |
 //! | `descriptors.rs` | how many files and sockets may be open |
-//! | `complaints.rs` | what is wrong with others, told once a minute |
 //! | `admin.rs`, `users.rs`, `backups.rs` | the node as the admin port |
 //! | `archives.rs` | archives, opened as the configuration says |
 //! | `metrics/` | the node in figures, as the text of OpenMetrics |
@@ -30,7 +29,6 @@ mod admission;
 mod archives;
 mod backups;
 mod certificates;
-mod complaints;
 mod descriptors;
 mod disk;
 mod hanging;

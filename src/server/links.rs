@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use ferrymq_amqp::Complaints;
 use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream, resolve};
 use ferrymq_core::{MostPlaces, Places, unless_lost};
 use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
@@ -11,8 +12,6 @@ use tokio::{
     sync::mpsc,
     task::JoinSet,
 };
-
-use crate::complaints::Complaints;
 
 /// How long the other side may take for its handshake, and this one to take the link after that.
 const HANDSHAKE: Duration = Duration::from_secs(5);

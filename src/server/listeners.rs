@@ -186,9 +186,12 @@ async fn secured<B: Broker>(
     told: watch::Receiver<bool>,
 ) {
     let listener = &tls.listener;
+    let is_news = |reason: &str| settings.failed_handshakes.is_news(address.ip(), &format!("{listener}: {reason}"));
     let Some(side) = tls.certificate.current() else {
         let reason = tls.certificate.problem().unwrap_or_default();
-        tracing::warn!(%address, listener, reason, "a client was turned away: there is no certificate to serve it with");
+        if is_news("no certificate") {
+            tracing::warn!(%address, listener, reason, "a client was turned away: there is no certificate to serve it with");
+        }
         return;
     };
     let mut stop = told.clone();
@@ -202,6 +205,7 @@ async fn secured<B: Broker>(
         Ok(socket) => {
             ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket()), address, settings, told).await;
         }
+        Err(error) if !is_news(&error.to_string()) => {}
         Err(AcceptError::Plain) => tracing::warn!(
             %address, listener,
             "a client was not let in: it speaks no TLS, and this listener does; let it use an amqps:// URI, or a listener without TLS"

@@ -8,6 +8,7 @@ use std::{
 };
 
 use ferrymq_admin_api::{Configuration, Protocol};
+use ferrymq_amqp::Complaints;
 use ferrymq_broker::{Network, Node, Settings, Tcp};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_management::{EmptyToken, Token};
@@ -19,7 +20,6 @@ use crate::{
     admission::{self, Admission},
     archives,
     certificates::Certificates,
-    complaints::Complaints,
     descriptors::Descriptors,
     disk,
     hanging::until_it_hangs,

@@ -1,12 +1,13 @@
 //! From the first byte to the open virtual host, and the end.
 
-use std::{future::pending, time::Duration};
+use std::{future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
+use bytes::BytesMut;
 use ferrymq_amqp::{
     Settings,
     codec::{
         BasicAck, ConnectionClose, ConnectionOpen, ConnectionStartOk, ConnectionTuneOk, ConnectionUpdateSecret, Frame,
-        FrameKind, Method, PROTOCOL_HEADER, Value,
+        FrameKind, Method, PROTOCOL_HEADER, Value, put_method,
     },
 };
 use ferrymq_core::{
@@ -14,7 +15,8 @@ use ferrymq_core::{
 };
 use ferrymq_testkit::FakeBroker;
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::watch,
     time::{Instant, timeout},
 };
 
@@ -48,6 +50,21 @@ impl Broker for Refusing {
     async fn open(&self, _: &Identity, _: VirtualHostName, _: EventSender) -> Result<Self::Session, Refusal> {
         unreachable!("nobody has logged in")
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_fails_to_get_in_again_and_again_is_logged_once() {
+    let broker = Refusing(Some(LoginRefused::Credentials { user: "guest".into() }));
+    let settings = Arc::new(Settings::default());
+    let mut said = BytesMut::from(&PROTOCOL_HEADER[..]);
+    put_method(&mut said, 0, &Method::from(start_ok("guest", "wrong")));
+    for port in 40_000..40_010 {
+        let (mut client, socket) = tokio::io::duplex(4096);
+        client.write_all(&said).await.unwrap();
+        let (peer, (_stop, stopped)) = (SocketAddr::from(([10, 0, 0, 1], port)), watch::channel(false));
+        ferrymq_amqp::serve(broker.clone(), socket, peer, settings.clone(), stopped).await;
+    }
+    assert_eq!((settings.failed_handshakes.left_out(), settings.refused_logins.left_out()), (9, 9));
 }
 
 #[tokio::test]
