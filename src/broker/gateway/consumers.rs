@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -47,6 +47,8 @@ pub(crate) struct Consumers {
     state: Mutex<State>,
     /// Consumers that are kept elsewhere.
     of_logs: AtomicU64,
+    /// The node stops: those are sent nothing more.
+    is_stopped: AtomicBool,
     counters: Counters,
     /// The memory of windows. It is taken as a whole when a consumer comes, so that no message costs anything.
     windows: Memory,
@@ -270,9 +272,15 @@ impl Consumers {
         state.consumers.iter().map(|(id, entry)| (*id, entry.shard, entry.attachment.queue)).collect()
     }
 
-    /// Consumers of queues are to get nothing more: no leader hears of them from now on. Gives them, with their shards and
+    /// Whether consumers are to get nothing more.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Consumers are to get nothing more. No leader hears of those of queues from now on: gives them, with their shards and
     /// queues.
     pub(crate) fn stop(&self) -> Vec<(u64, u32, u64)> {
+        self.is_stopped.store(true, Ordering::Relaxed);
         self.state().consumers.values_mut().for_each(|entry| entry.is_attached = false);
         self.attached()
     }

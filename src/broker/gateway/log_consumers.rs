@@ -176,8 +176,8 @@ struct Task {
 }
 
 impl Task {
-    /// Reads and sends until the log is gone. What is under way to the client and what is read ahead of it are at most one
-    /// answer of the log each.
+    /// Reads and sends until the log is gone, or the node stops. What is under way to the client and what is read ahead of it
+    /// are at most one answer of the log each.
     async fn run(mut self) {
         loop {
             if self.read.is_empty() {
@@ -197,10 +197,15 @@ impl Task {
                 }
             } else if !self.may_send {
                 self.until_wanted().await;
-            } else if !self.send() {
+            } else if self.is_stopped() || !self.send() {
                 return;
             }
         }
+    }
+
+    /// Whether the node lets its clients come to rest. The client is not told: its connection is closed next.
+    fn is_stopped(&self) -> bool {
+        self.node.upgrade().is_some_and(|node| node.consumers().is_stopped())
     }
 
     /// Keeps what is wanted of an answer. What there is no memory for is read again when there is some: the log has it. Only

@@ -225,18 +225,21 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::OnceCell, collections::BTreeSet};
+    use std::{cell::OnceCell, collections::BTreeSet, num::NonZeroU16};
 
     use bytes::BytesMut;
-    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_core::{ConsumerId, Event, ExchangeName, Message, Properties, RoutingKey};
     use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::{
-        fixture::{lead_catalogue, leader, leader_with, settings, until},
-        log_answers::ROOM,
+    use crate::{
+        gateway::{LogConsumers, NewLogConsumer},
+        node::{
+            fixture::{lead_catalogue, leader, leader_with, settings, until},
+            log_answers::ROOM,
+        },
     };
 
     #[test]
@@ -326,6 +329,32 @@ mod tests {
         let replica = node.replica(queue.shard).unwrap();
         let found = replica.until_found(&LogRead { queue: queue.id, from: 1, wait: Duration::ZERO }).await;
         assert_eq!(replica.bytes_if_large(queue.id, &found).map(|bytes| bytes >> 10), Some(300));
+    }
+
+    #[tokio::test]
+    async fn a_reader_gets_nothing_more_once_deliveries_are_stopped() {
+        let (node, queue, _) = leader().await;
+        overfill(&node, &queue).await;
+        let (readers, consumer) = (LogConsumers::default(), ConsumerId(1));
+        let (events, mut told) = ferrymq_core::events();
+        let new = NewLogConsumer {
+            consumer,
+            shard: queue.shard,
+            queue: queue.id,
+            from: 1,
+            filter: None,
+            prefetch: NonZeroU16::MIN,
+            channel: 1,
+            events,
+            memory: node.memory().clone(),
+        };
+        readers.add(&node, new);
+        assert!(matches!(told.recv().await, Some(Event::Deliveries { .. })));
+
+        node.stop_deliveries();
+        readers.taken(consumer, 1);
+        readers.settled(consumer);
+        assert!(told.recv().await.is_none(), "it has ended without the second message");
     }
 
     #[tokio::test]

@@ -391,8 +391,8 @@ impl Inner {
         }
     }
 
-    /// Detaches all consumers of queues; what is on its way to them still comes. Others may lead by now, and not be known yet:
-    /// they do not hear of them.
+    /// Stops all consumers of logs, and detaches those of queues; what is on its way to them still comes. Others may lead by now,
+    /// and not be known yet: they do not hear of them.
     pub(super) fn stop_deliveries(&self) {
         self.telling.of_one(|| {
             for (consumer, shard, queue) in self.consumers().stop() {
