@@ -311,12 +311,16 @@ fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::BytesMut;
+    use ferrymq_core::{QueueDeclaration, QueueName, Session as _};
+    use ferrymq_queue::{CommandWriter, Request, encode_request};
     use futures::FutureExt as _;
     use tokio::task::JoinHandle;
 
     use super::*;
     use crate::node::fixture::{
-        catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, open_lanes, until, until_put,
+        catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, open_lanes, session_at, until,
+        until_put,
     };
 
     /// A node that leads its catalogue and has a lane to node 2, and the task that answers there.
@@ -422,6 +426,40 @@ mod tests {
         node.reach.connected(2, true);
         assert!(round_ends(&node).await);
         assert!(node.reach.take_answered().contains(&2), "it is not lost at the next look");
+    }
+
+    /// Has a shard apply a request of another node.
+    async fn apply(node: &Inner, shard: u32, sequence: u64, put: impl FnOnce(&mut CommandWriter)) {
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        put(&mut commands);
+        encode_request(&Request { node: 2, session: 1, sequence, commands: commands.take() }, &mut entry);
+        let replica = node.replica(shard).unwrap();
+        replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_auto_delete_queue_that_is_gone_in_its_shard_is_not_in_the_way_of_one_with_other_flags() {
+        let (node, queue, _) = leader().await;
+        let group = lead_catalogue(&node).await;
+        {
+            let mut machine = group.machine();
+            let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
+            host.queues.get_mut("q").unwrap().auto_delete = true;
+        }
+        let (session, name) = (session_at(&node), QueueName::new("q").unwrap());
+        let other =
+            QueueDeclaration { name, durable: true, exclusive: false, auto_delete: false, mirrors: None, log: None };
+        apply(&node, queue.shard, 1, |commands| commands.create(queue.id)).await;
+        let refused = session.declare_queue(other.clone()).await;
+        assert!(matches!(refused, Err(Refusal::Inequivalent { .. })), "{refused:?}");
+
+        apply(&node, queue.shard, 2, |commands| commands.delete(queue.id)).await;
+        let is_made = || group.machine().catalogue.queue("/", "q").is_some_and(|record| !record.auto_delete);
+        // The answer waits for the shard, to which nothing is sent here.
+        tokio::select! {
+            () = until(is_made) => {}
+            declared = session.declare_queue(other) => assert!(declared.is_ok(), "{declared:?}"),
+        }
     }
 
     /// Many more queues than are deleted at a time, in a shard that nobody leads.

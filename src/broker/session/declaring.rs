@@ -47,6 +47,16 @@ impl Session {
                         sleep(ASK_AGAIN).await;
                     }
                 }
+                // One that went with its last consumer is in the catalogue a little longer: its shard knows.
+                Err(refusal @ Refusal::Inequivalent { .. }) => {
+                    let stays = self.known_queue(&name).is_ok_and(|(record, _)| !record.auto_delete);
+                    if stays
+                        || Instant::now() >= until
+                        || self.node.make_way(self.host.as_str(), name.as_str()).await? != Way::Free
+                    {
+                        return Err(refusal);
+                    }
+                }
                 declared => return declared,
             }
         }
