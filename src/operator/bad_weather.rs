@@ -168,7 +168,7 @@ async fn an_operator_that_cannot_renew_its_lease_ends_before_another_may_begin()
         name: "ferrymq-operator".to_owned(),
         holder: "one".to_owned(),
     };
-    for weather in [Weather::Gone, Weather::Fails, Weather::Slow(Duration::from_secs(20))] {
+    for weather in [Weather::Gone, Weather::Fails, Weather::Conflicts, Weather::Slow(Duration::from_secs(20))] {
         let server = ApiServer::new(Weather::Fine);
         let mut election = Election::new(server.client(), lease.clone());
         election.win().await;
@@ -489,6 +489,31 @@ async fn who_fails_slowly_to_renew_the_lease_stops_before_it_has_run_out() {
     tokio::select! {
         _ = election.keep() => {}
         () = weather => panic!("it still acts"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conflict_ends_the_holder_of_the_lease_only_where_another_one_has_it() {
+    for (holder, ends) in [("one", false), ("two", true)] {
+        let server = ApiServer::new(Weather::Fine);
+        let lease = LeaseSettings { namespace: "shop".to_owned(), name: "lease".to_owned(), holder: "one".to_owned() };
+        let mut election = Election::new(server.client(), lease);
+        election.win().await;
+        server.set(Weather::Conflicts);
+        let meanwhile = async {
+            // Just after the first renewal was refused.
+            sleep(Duration::from_millis(6_100)).await;
+            let mut lease = server.object("leases/lease").unwrap();
+            lease["spec"]["holderIdentity"] = json!(holder);
+            server.keep("/apis/coordination.k8s.io/v1/namespaces/shop/leases/lease", lease);
+            server.set(Weather::Fine);
+            sleep(if ends { Duration::from_secs(1) } else { MINUTE }).await;
+        };
+        let ended = tokio::select! {
+            _ = election.keep() => true,
+            () = meanwhile => false,
+        };
+        assert_eq!(ended, ends, "{holder} has it");
     }
 }
 

@@ -29,6 +29,9 @@ const EVERY: Duration = Duration::from_secs(2);
 /// How often it is renewed by who holds it: three may fail before it gives up.
 const RENEWED: Duration = Duration::from_secs(6);
 
+/// How soon its holder reads it again after a conflict: another one may have it.
+const AFTER_CONFLICT: Duration = Duration::from_millis(500);
+
 /// The longest that one call may take.
 const CALL: Duration = Duration::from_secs(5);
 
@@ -82,6 +85,8 @@ impl Election {
                     return;
                 }
                 Ok(Ok(false)) | Err(_) => {}
+                // Another one was quicker.
+                Ok(Err(error)) if is_conflict(&error) => self.is_anothers = true,
                 Ok(Err(error)) => tracing::warn!(%error, lease = %self.settings.name, "the Lease cannot be had"),
             }
             tokio::time::sleep(EVERY).await;
@@ -99,13 +104,20 @@ impl Election {
 
     /// Tries until the Lease is renewed, and gives when that attempt began; nothing where another one has it.
     async fn renew(&mut self) -> Option<Instant> {
+        let mut pause = RENEWED;
         loop {
-            tokio::time::sleep(RENEWED).await;
+            tokio::time::sleep(pause).await;
+            pause = RENEWED;
             let started = Instant::now();
             match tokio::time::timeout(CALL, self.attempt()).await {
                 Ok(Ok(true)) => return Some(started),
                 Ok(Ok(false)) => return None,
-                Ok(Err(error)) => tracing::warn!(%error, lease = %self.settings.name, "the Lease was not renewed"),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, lease = %self.settings.name, "the Lease was not renewed");
+                    if is_conflict(&error) {
+                        pause = AFTER_CONFLICT;
+                    }
+                }
                 Err(_) => tracing::warn!(lease = %self.settings.name, "the Lease was not renewed in time"),
             }
         }
@@ -144,7 +156,7 @@ impl Election {
                 metadata: ObjectMeta { name: Some(self.settings.name.clone()), ..ObjectMeta::default() },
                 spec: Some(self.spec(None, now)),
             };
-            return won(self.api.create(&parameters, &lease).await);
+            return self.api.create(&parameters, &lease).await.map(|_| true);
         };
         let held = lease
             .spec
@@ -156,7 +168,7 @@ impl Election {
             return Ok(false);
         }
         lease.spec = Some(self.spec(lease.spec.filter(|_| ours), now));
-        won(self.api.replace(&self.settings.name, &parameters, &lease).await)
+        self.api.replace(&self.settings.name, &parameters, &lease).await.map(|_| true)
     }
 
     fn spec(&self, before: Option<LeaseSpec>, now: MicroTime) -> LeaseSpec {
@@ -171,13 +183,10 @@ impl Election {
     }
 }
 
-/// A conflict is no error: another one was quicker.
-fn won(outcome: Result<Lease, kube::Error>) -> Result<bool, kube::Error> {
-    match outcome {
-        Ok(_) => Ok(true),
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
-        Err(error) => Err(error),
-    }
+/// Whether the Lease was written since it was read. That does not say who has it: a label may have changed, or a renewal that
+/// was not waited for may have come through.
+fn is_conflict(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 409)
 }
 
 #[cfg(test)]
