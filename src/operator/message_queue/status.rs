@@ -378,6 +378,27 @@ mod tests {
     }
 
     #[test]
+    fn a_claim_that_is_pending_or_lost_does_not_hide_that_another_one_goes() {
+        for (phase, reason, stalled) in
+            [("Pending", "VolumeNotBound", "NothingInTheWay"), ("Lost", "VolumeLost", "VolumeLost")]
+        {
+            let with_deleted = |ordinal: u32| {
+                let mut observed = serving();
+                observed.claims.get_mut(&2).unwrap().status.as_mut().unwrap().phase = Some(phase.to_owned());
+                let claim = observed.claims.get_mut(&ordinal).unwrap();
+                claim.metadata.deletion_timestamp = Some(Time("2026-11-22T12:00:00Z".parse().unwrap()));
+                status(&observed, |_| {})
+            };
+            let (_, said, message) = says(&with_deleted(1), ConditionType::StorageReady);
+            assert_eq!(said, "VolumeGoing");
+            assert!(message.contains("data-orders-2") && message.contains("deleted data-orders-1"), "{message}");
+            assert_eq!(message.contains("kubectl delete pod/orders-1"), phase != "Lost", "{message}");
+            assert_eq!(says(&with_deleted(1), ConditionType::Stalled).1, stalled);
+            assert_eq!(says(&with_deleted(2), ConditionType::StorageReady).1, reason, "it has no volume that could go");
+        }
+    }
+
+    #[test]
     fn whether_any_broker_serves_is_said_also_while_the_spec_is_refused() {
         let mut observed = serving();
         (0..3)

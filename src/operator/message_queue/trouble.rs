@@ -10,7 +10,7 @@ use kube::ResourceExt;
 use crate::{
     message_queue::{
         broker_reads::broker_container, dereference::Observed, machines, majority, plan::COMES_BACK_WITHIN, restart,
-        scale::is_emptied,
+        scale::is_emptied, volumes::is_bound,
     },
     names,
 };
@@ -145,10 +145,11 @@ pub(crate) fn of_objects(observed: &Observed) -> Option<Trouble> {
     })
 }
 
-/// Claims that somebody deleted, and that stay as long as their brokers run.
+/// Claims that somebody deleted, and that stay as long as their brokers run. One that is not bound has no volume to take along.
 pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     let going = observed.claims.iter().filter(|(ordinal, claim)| {
         claim.metadata.deletion_timestamp.is_some()
+            && is_bound(claim)
             && !is_emptied(claim)
             && **ordinal < cluster.replicas
             && observed.pods.get(ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
@@ -157,11 +158,17 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
     let going: Vec<u32> = going.map(|(ordinal, _)| *ordinal).collect();
     let first = names::pod(&cluster.name, *going.first()?);
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
+    // Its broker may run on and be in sync, and is not to be counted on.
+    let is_one_lost =
+        observed.pods.keys().filter_map(|ordinal| observed.claims.get(ordinal)).any(|claim| phase(claim) == "Lost");
     let advice = match going.iter().find(|ordinal| restart::takes_data_along(observed, **ordinal)) {
         Some(needed) => format!(
             "and {} has what no majority of the others has: do not stop it before that is consumed, or its mirrors are there",
             names::pod(&cluster.name, *needed)
         ),
+        None if is_one_lost => {
+            "so do not stop it before the broker whose volume is gone has one again, and is in sync".to_owned()
+        }
         None => format!(
             "which comes back empty and is filled by the others; have it done while every shard is in sync, one broker at a \
              time: kubectl delete pod/{first} --namespace {}",

@@ -289,11 +289,14 @@ fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> Ve
 
 fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, troubles: &[Trouble]) -> Verdict {
     let kind = ConditionType::StorageReady;
-    if let Some(trouble) = troubles.iter().find(|trouble| trouble.stalls).or_else(|| troubles.first()) {
-        return verdict(kind, false, trouble.reason, trouble.message.clone());
-    }
+    let worst = troubles.iter().find(|trouble| trouble.stalls).or_else(|| troubles.first());
+    // No other condition says that a volume goes with its pod. That comes last in the message, as it may end with a command.
     if let Some(going) = trouble::of_going_claims(cluster, observed) {
-        return verdict(kind, false, going.reason, going.message);
+        let other = worst.map(|trouble| format!("{}; besides, ", trouble.message)).unwrap_or_default();
+        return verdict(kind, false, going.reason, format!("{other}{}", going.message));
+    }
+    if let Some(trouble) = worst {
+        return verdict(kind, false, trouble.reason, trouble.message.clone());
     }
     let bound = observed.claims.len();
     if bound < plan.scale.replicas as usize {
