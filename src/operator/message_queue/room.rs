@@ -2,7 +2,7 @@
 //!
 //! Brokers put a shard into as many zones as there are, and only then to who has the least. So they have the same only where
 //! their zones allow it: with three mirrors and three zones, a broker that is alone in its zone has a mirror of everything.
-//! Nobody says how large a shard is: all count as alike.
+//! Nobody says how large a shard is: all count as alike. None is split: of twelve on five brokers, one has three.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +17,22 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Share {
     pub(super) bytes: u64,
-    /// It is more than the average.
+    /// It is more than the average, as zones force that.
     is_by_zones: bool,
+    /// It is more than that, as shards do not come out even.
+    is_by_shards: bool,
 }
 
 impl Share {
     /// Why it is so much, as the end of a sentence; nothing where it is the average.
     pub(super) fn cause(self) -> &'static str {
-        if self.is_by_zones { ", as mirrors are spread over zones, and some of these have fewer brokers" } else { "" }
+        if self.is_by_zones {
+            ", as mirrors are spread over zones, and some of these have fewer brokers"
+        } else if self.is_by_shards {
+            ", as shards are not split, and some brokers get one more than others"
+        } else {
+            ""
+        }
     }
 }
 
@@ -36,12 +44,30 @@ pub(super) fn fullest(
 ) -> Option<Share> {
     let all = volumes::used_by(members, observed);
     let zones = brokers_by_zone(staying, observed);
-    let average = all.checked_div(zones.iter().sum())?;
-    // Where shards differ in their number of mirrors, all may be in those that are spread least evenly.
+    let average = most_of(all, zones.iter().sum())?;
     let shards = observed.view.iter().flat_map(|view| &view.shards).filter(|shard| shard.id != 0 && !shard.removable);
-    let mirrors: BTreeSet<usize> = shards.map(|shard| shard.placed_on.len()).collect();
-    let bytes = mirrors.into_iter().filter_map(|mirrors| forced(all, mirrors, &zones)).fold(average, u64::max);
-    Some(Share { bytes, is_by_zones: bytes > average })
+    let mut pools: BTreeMap<usize, u64> = BTreeMap::new();
+    for shard in shards {
+        *pools.entry(shard.placed_on.len()).or_default() += 1;
+    }
+    // Where shards differ in their number of mirrors, all may be in those that are spread least evenly.
+    let split = pools.keys().filter_map(|mirrors| forced(all, *mirrors, &zones)).fold(average, u64::max);
+    // Not so for what does not come out even, which is much with few mirrors: one small queue of those would keep every broker.
+    let whole = pools.iter().filter_map(|(mirrors, shards)| in_whole_shards(all, *mirrors, *shards, &zones)).min();
+    let bytes = whole.unwrap_or_default().max(split);
+    Some(Share { bytes, is_by_zones: split > average, is_by_shards: bytes > split })
+}
+
+/// How much of all these bytes the fullest broker has, where they are in so many shards with so many mirrors each.
+fn in_whole_shards(all: u64, mirrors: usize, shards: u64, zones: &[u64]) -> Option<u64> {
+    let replicas = shards.saturating_mul(u64::try_from(mirrors).ok()?);
+    all.saturating_mul(forced(replicas, mirrors, zones)?.max(most_of(replicas, zones.iter().sum())?))
+        .checked_div(replicas)
+}
+
+/// The most that one of so many brokers has of something which they share as evenly as can be.
+fn most_of(all: u64, brokers: u64) -> Option<u64> {
+    (brokers > 0).then(|| all.div_ceil(brokers))
 }
 
 /// How many of these brokers each zone has, the smallest first. One without a zone is in one of its own, as brokers count it.
@@ -60,18 +86,18 @@ fn brokers_by_zone(staying: impl Iterator<Item = u32>, observed: &Observed) -> V
     zones
 }
 
-/// How much of all these bytes, which are so many mirrors of everything, these zones force on one broker.
+/// How many of all these bytes or replicas, which are so many mirrors of everything, these zones force on one broker.
 fn forced(all: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
     let one_mirror = all.checked_div(u64::try_from(mirrors).ok()?)?;
     let Some(spare) = zones.len().checked_sub(mirrors) else {
         // Each zone has at least one mirror of everything.
-        return one_mirror.checked_div(*zones.first()?);
+        return most_of(one_mirror, *zones.first()?);
     };
     // No zone has more than one. So what the largest zones cannot take is left to the smallest: one mirror to the spare zones and
     // one more, two mirrors to these and the next, and so on.
     let shares = (1..=mirrors).filter_map(|left| {
         let brokers: u64 = zones.iter().take(spare + left).sum();
-        one_mirror.saturating_mul(u64::try_from(left).ok()?).checked_div(brokers)
+        most_of(one_mirror.saturating_mul(u64::try_from(left).ok()?), brokers)
     });
     shares.max()
 }
@@ -134,10 +160,15 @@ mod tests {
         },
     };
 
+    /// The twelve shards that there are for one number of mirrors.
+    fn pool(placed_on: &[u64]) -> Vec<ShardView> {
+        (1..=12).map(|id| shard(id, placed_on, placed_on)).collect()
+    }
+
     /// A broker for each letter, which is its zone (`-` is none), with a disk of 2000 MiB that is so full; three mirrors.
     fn spread(zones: &str, percent: u64) -> Observed {
         let mut observed = rolling(["new", "new", "new"]);
-        let mut seen = view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]);
+        let mut seen = view(pool(&[1, 2, 3]));
         let pattern = seen.nodes.first().cloned().unwrap();
         seen.nodes.clear();
         for (ordinal, zone) in (0_u32..).zip(zones.chars()) {
@@ -171,6 +202,20 @@ mod tests {
     }
 
     #[test]
+    fn nobody_goes_whose_shards_would_fit_only_if_they_were_split() {
+        let step = |shards: Vec<ShardView>, percent: u64| {
+            let mut observed = spread("------", percent);
+            observed.view.as_mut().unwrap().shards = shards;
+            decide(&wanted(5, "2Gi"), &observed).step
+        };
+        // Each has two shards, and two of those that stay get a third.
+        let Step::Refused { why, undo: None } = step(pool(&[1]), 66) else { panic!("it is begun") };
+        assert!(why.contains("99 %") && why.contains("not split"), "{why}");
+        assert_eq!(step(pool(&[1]), 53), BEGINS);
+        assert_eq!(step([pool(&[1, 2, 3]), pool(&[1])].concat(), 60), BEGINS, "those with one mirror may be empty");
+    }
+
+    #[test]
     fn of_several_that_go_one_that_is_emptied_already_keeps_no_other() {
         let step = |held: u32| {
             // The last one's share is on the third as well.
@@ -187,11 +232,12 @@ mod tests {
     }
 
     #[test]
-    fn the_fullest_broker_has_the_average_unless_zones_force_more_on_it() {
-        // Six brokers have 1200 MiB each: one mirror of everything is 2400 MiB.
+    fn the_fullest_broker_has_the_average_unless_zones_or_whole_shards_force_more_on_it() {
+        // Six brokers have 1200 MiB each: one mirror of everything is 2400 MiB, and of a shard 200.
         for (zones, staying, mebibytes) in [
-            ("------", 5, 1440),
-            ("abcdea", 5, 1440),
+            ("------", 5, 1600),
+            ("------", 4, 1800),
+            ("abcdea", 5, 1600),
             ("aabbcc", 4, 1800),
             ("abcabc", 5, 2400),
             ("abcabc", 3, 2400),
@@ -206,10 +252,10 @@ mod tests {
 
     #[test]
     fn neither_the_catalogue_nor_shards_without_queues_are_taken_for_what_fills_the_disks() {
-        let mut observed = spread("abcabc", 55);
+        let mut observed = spread("abcabc", 50);
         let three = [1, 2, 3];
-        let unused = ShardView { removable: true, ..shard(2, &three, &three) };
-        observed.view.as_mut().unwrap().shards = vec![shard(0, &three, &three), shard(1, &[1], &[1]), unused];
+        let unused = ShardView { removable: true, ..shard(13, &three, &three) };
+        observed.view.as_mut().unwrap().shards = [vec![shard(0, &three, &three), unused], pool(&[1])].concat();
         assert_eq!(decide(&wanted(5, "2Gi"), &observed).step, BEGINS);
     }
 
