@@ -241,7 +241,7 @@ pub(crate) fn claim(cluster: &str, ordinal: u32) -> String {
 }
 
 /// Whether it is safe to ask the API server for an object of this name. The client puts a name into its URL as it is: one that
-/// somebody has written can make a list or a watch of a read, or lead elsewhere. No Secret or Service has such a name.
+/// somebody has written can make a list or a watch of a read, or lead elsewhere. No Secret, Service or claim has such a name.
 pub(crate) fn is_plain(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))

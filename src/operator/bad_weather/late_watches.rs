@@ -161,6 +161,17 @@ fn keep_broker(server: &ApiServer, ordinal: u32, revision: &str) {
     server.keep(&format!("/api/v1/namespaces/shop/persistentvolumeclaims/{claim_name}"), claim);
 }
 
+const ARCHIVE_CLAIM: &str = "/api/v1/namespaces/shop/persistentvolumeclaims/a";
+
+/// The claim that the cluster is archived on; somebody may have deleted it at some time.
+fn keep_archive_claim(server: &ApiServer, deleted_at: Option<&str>) {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "a", "namespace": "shop", "uid": "a", "deletionTimestamp": deleted_at},
+    });
+    server.keep(ARCHIVE_CLAIM, claim);
+}
+
 /// Reconciles the cluster until it has written all that there is to write, or takes a pod away; gives whether it does. Its
 /// StatefulSet makes pods of the revision `new`.
 async fn takes_a_pod(server: &ApiServer, context: &Arc<Context>) -> bool {
@@ -177,6 +188,49 @@ async fn takes_a_pod(server: &ApiServer, context: &Arc<Context>) -> bool {
         }
     }
     false
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_broker_is_restarted_once_the_claim_of_its_archive_is_deleted_and_the_status_names_that() {
+    for state in ["is there", "is being deleted", "is not there"] {
+        let server = ApiServer::new(Weather::Fine);
+        server
+            .keep_formed(|cluster| cluster["spec"]["backup"] = json!({"destination": {"volumeClaim": {"name": "a"}}}));
+        keep_archive_claim(&server, None);
+        for (ordinal, revision) in [(0, "new"), (1, "new"), (2, "old")] {
+            keep_broker(&server, ordinal, revision);
+        }
+        let (context, is_well) = (watching(&server), Arc::new(AtomicBool::new(false)));
+        let story = async {
+            assert!(!takes_a_pod(&server, &context).await, "the restart waits for the shard");
+            dereference::read(&read::<MessageQueue>(&server, CLUSTER), &context).await.unwrap();
+            match state {
+                "is being deleted" => keep_archive_claim(&server, Some(DELETED_AT)),
+                "is not there" => server.remove(ARCHIVE_CLAIM),
+                _ => {}
+            }
+            is_well.store(true, Ordering::Relaxed);
+            assert_eq!(takes_a_pod(&server, &context).await, state == "is there", "the claim {state}");
+            let (_, _, sentence) = says(&server, ConditionType::Stalled);
+            assert_eq!(
+                sentence.contains(&format!("PersistentVolumeClaim a {state}")),
+                state != "is there",
+                "{sentence}"
+            );
+        };
+        answered_by(brokers(Arc::clone(&is_well)), Box::pin(story)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_claim_of_an_archive_is_not_asked_for_by_a_name_that_leads_elsewhere() {
+    let server = ApiServer::new(Weather::Fine);
+    let backup = json!({"destination": {"volumeClaim": {"name": "a?x=y"}}});
+    server.keep_formed(|cluster| cluster["spec"]["backup"] = backup);
+    keep_archive_claim(&server, None);
+    let observed = dereference::read(&read::<MessageQueue>(&server, CLUSTER), &watching(&server)).await.unwrap();
+    assert_eq!(server.reads_of(ARCHIVE_CLAIM), 0);
+    assert!(observed.unusable_claims.contains_key("a?x=y"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -229,6 +283,7 @@ async fn no_backup_goes_by_a_retention_that_only_the_watch_still_has() {
     for last in [1, 2] {
         let server = ApiServer::new(Weather::Fine);
         server.keep_formed(|cluster| cluster["spec"]["backup"] = plan(1));
+        keep_archive_claim(&server, None);
         for ordinal in 0..3 {
             keep_broker(&server, ordinal, "new");
         }
@@ -260,6 +315,7 @@ async fn a_cluster_at_rest_stays_stalled_while_a_backup_may_not_go() {
     let server = ApiServer::new(Weather::RefusesOne("backups/first", refusal(400, denied)));
     let plan = json!({"destination": {"volumeClaim": {"name": "a"}}, "retention": {"last": 1}});
     server.keep_formed(|cluster| cluster["spec"]["backup"] = plan);
+    keep_archive_claim(&server, None);
     for ordinal in 0..3 {
         keep_broker(&server, ordinal, "new");
     }

@@ -25,6 +25,7 @@ use crate::{
     error::{ReconcileError, chain},
     links::{secret_text, trust},
     message_queue::{
+        archive_claims::{self, Unusable},
         backup_reads::backups,
         broker_reads::{address, broker_container, brokers, view},
         certificates::was_made_for_clients,
@@ -68,6 +69,8 @@ pub(crate) struct Observed {
     pub(crate) claims: BTreeMap<u32, PersistentVolumeClaim>,
     /// The last that Kubernetes said of a claim that is not bound.
     pub(crate) claim_events: BTreeMap<u32, Said>,
+    /// Claims of archives that a new pod cannot count on, by name.
+    pub(crate) unusable_claims: BTreeMap<String, Unusable>,
     /// The last refusal of a pod, where pods are missing.
     pub(crate) pod_refusal: Option<String>,
     /// Brokers whose pods have been missing for longer than a restart takes.
@@ -239,6 +242,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         tracing::debug!(cluster = name, error = %chain(error), "what Kubernetes said last is not known");
     });
     let (claim_events, pod_refusal) = events.unwrap_or_default();
+    let unusable_claims = archive_claims::read(context, resource, stateful_set.as_ref()).await;
     let zones = zones(context, resource, &pods).await;
     let addresses = addresses(context, resource, &pods).await;
     let (machines, lost_volumes) = machines(context, &pods, &claims).await;
@@ -252,6 +256,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         pods,
         claims,
         claim_events,
+        unusable_claims,
         pod_refusal,
         surplus,
         zones,
@@ -277,6 +282,7 @@ fn is_calm(observed: &Observed) -> bool {
     replicas.and_then(|replicas| usize::try_from(replicas).ok()) == Some(observed.pods.len())
         && observed.pods.values().all(|pod| pod.metadata.deletion_timestamp.is_none() && is_ready(pod))
         && observed.claims.values().all(is_bound)
+        && observed.unusable_claims.is_empty()
         && observed.credentials.version.is_some()
 }
 

@@ -3,6 +3,7 @@
 mod access;
 pub(crate) mod act;
 pub(crate) mod apply;
+pub(crate) mod archive_claims;
 pub(crate) mod archive_mark;
 mod backup_reads;
 mod backups;

@@ -12,6 +12,7 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
+        archive_claims,
         build::input,
         certificates::{self, Certificates},
         dereference::Observed,
@@ -170,6 +171,11 @@ pub(crate) fn next(
         }
         restart => restart,
     };
+    let no_start = archive_claims::trouble(cluster, kept.as_ref(), observed).map(|trouble| trouble.message);
+    let restart = match (restart, &no_start) {
+        (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why.clone()),
+        (restart, _) => restart,
+    };
     let trial = formed.then(|| trial::next(cluster, before.as_ref(), kept.as_ref(), &restart, observed, now)).flatten();
     let restart = match (restart, trial.as_ref().and_then(Trial::why_held)) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
@@ -183,8 +189,15 @@ pub(crate) fn next(
     };
     let forming = set_aside::heed(cluster, recorded, &answers, forming);
     let size = volumes::wanted(cluster, observed);
+    let mut scale = scale::decide(cluster, observed);
+    // One that is emptied for a smaller volume gets a new pod too.
+    if let Some(why) = no_start
+        && matches!(scale.step, Step::Tell { ordinal, draining: true } if ordinal < cluster.replicas)
+    {
+        scale.step = Step::Await(why);
+    }
     Plan {
-        scale: scale::decide(cluster, observed),
+        scale,
         unnamed_image: unnamed_image::to_note(cluster, before.as_ref(), kept.as_ref(), &image),
         image,
         pull_policy,

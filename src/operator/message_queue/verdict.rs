@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::{
     message_queue::{
         act::Done,
-        backups,
+        archive_claims, backups,
         dereference::Observed,
         endpoints,
         forming::{self, Forming},
@@ -60,7 +60,8 @@ pub(crate) fn judge(
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
-    let stalled = stalled(plan, done, &troubles, &ready, &update, &storage);
+    let of_archives = archive_claims::trouble(cluster, plan.kept.as_ref(), observed);
+    let stalled = stalled(plan, done, &troubles, &ready, &update, &storage, of_archives);
     let object_going = trouble::of_objects(observed);
     let reconciling = reconciling(cluster, done, &ready, &stalled, [&scale, &storage, &update, &exposed], object_going);
     let mut verdicts = vec![ready, reconciling, stalled, replication, scale, storage, update, certificates, exposed];
@@ -422,6 +423,7 @@ fn stalled(
     ready: &Verdict,
     update: &Verdict,
     storage: &Verdict,
+    of_archives: Option<Trouble>,
 ) -> Verdict {
     let kind = ConditionType::Stalled;
     if matches!(plan.forming, Forming::DataLost(_) | Forming::Foreign(_)) || ready.reason == Reason::MostVolumesLost {
@@ -441,6 +443,9 @@ fn stalled(
     }
     if let Step::TooFull { why, .. } = &plan.scale.step {
         return verdict(kind, true, Reason::VolumeShrinkRefused, why.clone());
+    }
+    if let Some(trouble) = of_archives.filter(|trouble| trouble.stalls) {
+        return verdict(kind, true, trouble.reason, trouble.message);
     }
     if update.reason == Reason::UpdateStopped {
         return verdict(kind, true, update.reason, update.message.clone());

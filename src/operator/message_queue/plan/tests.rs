@@ -19,6 +19,7 @@ mod set_aside;
 mod taken_names;
 mod trials;
 mod unplaced;
+mod unusable_claims;
 
 /// What there is after an operator with this image has written its objects.
 fn written_by(spec: &str, image: &str) -> Observed {
