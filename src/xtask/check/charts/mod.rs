@@ -101,22 +101,30 @@ mod tests {
 
     use super::*;
 
-    /// Where the fields of two schemas are not the same, at any depth at which the first one names fields.
-    fn differences(ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>) {
+    /// Where our schema, a part of `whole`, has other fields or types than theirs; with `.*` where it lets any field pass.
+    fn differences(whole: &Value, ours: &Value, theirs: &Value, path: &str, found: &mut Vec<String>) {
+        let ours = ours["$ref"].as_str().map_or(ours, |place| whole.pointer(place.trim_start_matches('#')).unwrap());
         let fields = |schema: &Value| -> BTreeSet<String> {
             let fields = schema["properties"].as_object();
             fields.map(|fields| fields.keys().cloned().collect()).unwrap_or_default()
         };
-        if ours["properties"].is_object() {
-            let (of_ours, of_theirs) = (fields(ours), fields(theirs));
-            found.extend(of_ours.symmetric_difference(&of_theirs).map(|field| format!("{path}.{field}")));
-            for field in of_ours.intersection(&of_theirs) {
-                let path = format!("{path}.{field}");
-                differences(&ours["properties"][field], &theirs["properties"][field], &path, found);
-            }
+        // Ours may be null besides.
+        let kind = ours["type"].get(0).unwrap_or(&ours["type"]);
+        if !kind.is_null() && *kind != theirs["type"] {
+            found.push(format!("{path}: {kind}"));
         }
-        if ours["items"].is_object() {
-            differences(&ours["items"], &theirs["items"], &format!("{path}[]"), found);
+        if theirs["properties"].is_object() && ours["additionalProperties"].as_bool() != Some(false) {
+            found.push(format!("{path}.*"));
+            return;
+        }
+        let (of_ours, of_theirs) = (fields(ours), fields(theirs));
+        found.extend(of_ours.symmetric_difference(&of_theirs).map(|field| format!("{path}.{field}")));
+        for field in of_ours.intersection(&of_theirs) {
+            let path = format!("{path}.{field}");
+            differences(whole, &ours["properties"][field], &theirs["properties"][field], &path, found);
+        }
+        if theirs["items"].is_object() {
+            differences(whole, &ours["items"], &theirs["items"], &format!("{path}[]"), found);
         }
     }
 
@@ -136,9 +144,16 @@ mod tests {
                 Some("Backup") => continue,
                 other => panic!("the chart knows nothing of {other:?}"),
             };
-            differences(ours, spec, path, &mut found);
+            differences(&values, ours, spec, path, &mut found);
         }
-        // The name of the resource, which is no field of its spec.
-        assert_eq!(found, ["cluster.name"]);
+        let known = [
+            // The name of the resource, which is no field of its spec.
+            "cluster.name",
+            // Kubernetes' own, which get more fields with its versions.
+            "cluster.podTemplate.affinity.*",
+            "cluster.podTemplate.tolerations[].*",
+            "cluster.resources.*",
+        ];
+        assert_eq!(found, known);
     }
 }

@@ -1,0 +1,3 @@
+# refused: additional properties 'encryptionSecrets' not allowed
+cluster:
+  backup: {destination: {volumeClaim: {name: archive}}, encryptionSecrets: archive-key}
