@@ -12,6 +12,9 @@ use crate::{
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
+const BINDS_NOTHING: &str = "spec.bindings: they lead only to queues, not to partitions, and there is no queue, so this topic \
+    keeps nothing of what those exchanges get; add one to spec.queues, or take the bindings out. The rest of the topic serves";
+
 /// Writes the status where it says something new. Gives whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &Topic,
@@ -24,8 +27,9 @@ pub(crate) async fn publish(
     let ready = |status: &TopicStatus| {
         status.conditions.iter().find(|condition| condition.type_ == ConditionType::Ready.as_str()).cloned()
     };
+    // Bindings without a queue are mended by an edit, not by trying again.
     let settled = matches!(plan, Plan::Settled { .. } | Plan::Paused(_))
-        && ready(&new).is_some_and(|ready| ready.status == "True");
+        && ready(&new).is_some_and(|ready| ready.status == "True" || ready.reason == Reason::Invalid.as_str());
     if old == new {
         return Ok(settled);
     }
@@ -223,6 +227,13 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
         (false, _) => (ConditionType::Ready, Some(false), Reason::Drifted, in_sync.3.clone()),
         (true, true) => (ConditionType::Ready, Some(false), Reason::UnderReplicated, replicated.3.clone()),
     };
+    // Said here, and not by the check of the spec: its exchange and partitions may be in use, and are looked after as ever.
+    if ready.1 == Some(true) && topic.is_some_and(|topic| topic.queues.is_empty() && !topic.bindings.is_empty()) {
+        let mut verdicts = stuck(Reason::Invalid, BINDS_NOTHING);
+        verdicts.retain(|verdict| verdict.0 != ConditionType::Replicated);
+        verdicts.push(replicated);
+        return verdicts;
+    }
     let reconciling = match (paused, ready.1) {
         (true, _) => (Some(false), Reason::Paused, "the cluster is paused: nothing is changed".to_owned()),
         (false, Some(true)) => (Some(false), Reason::Settled, "there is nothing to do".to_owned()),
@@ -244,7 +255,7 @@ mod tests {
     use super::*;
     use crate::{
         cluster_state::{ClusterState, Formed},
-        fixture::{topic, topic_resource, topic_view},
+        fixture::{formed, topic, topic_resource, topic_view},
         links::Link,
         topic::{dereference::Observed, plan::next},
     };
@@ -295,6 +306,31 @@ mod tests {
             assert_eq!(says(&status, ConditionType::Ready), ("False".to_owned(), "Paused".to_owned()));
             assert_eq!(says(&status, ConditionType::InSync).0, "Unknown");
             assert_eq!(status.messages, Some(7), "what the brokers have is counted all the same");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_topic_with_bindings_and_no_queue_is_declared_and_says_that_it_binds_nothing() {
+        for (fields, is_stalled) in [
+            ("bindings: [{source: billing}]", true),
+            ("bindings: [{source: billing}], partitions: 2", true),
+            ("bindings: [{source: billing}], queues: [{name: audit}]", false),
+            ("partitions: 2", false),
+        ] {
+            let spec = format!("{{cluster: orders, {fields}}}");
+            let checked = topic(&spec);
+            let plan = |view: TopicView| {
+                let link = Some(Link::to_nobody(Some(view)));
+                next(&checked, &Observed { cluster: formed(), link, ..Observed::default() })
+            };
+            let drifted = TopicView { in_sync: false, ..topic_view(&checked) };
+            assert!(matches!(plan(drifted), Plan::Declare(_)), "{fields}");
+            let status = of(&topic_resource(&spec), Some(&checked), &plan(topic_view(&checked)));
+            let (holds, reason) = if is_stalled { ("False", "Invalid") } else { ("True", "Declared") };
+            assert_eq!(says(&status, ConditionType::Ready), (holds.to_owned(), reason.to_owned()), "{fields}");
+            assert_eq!(says(&status, ConditionType::Stalled).0 == "True", is_stalled, "{fields}");
+            assert_eq!(says(&status, ConditionType::Replicated).0, "True", "{fields}");
+            assert!(status.messages.is_some(), "{fields}");
         }
     }
 
