@@ -450,6 +450,22 @@ async fn a_window_that_rabbitmq_takes_back_from_a_move_and_hands_out_again_is_co
 }
 
 #[tokio::test]
+async fn a_last_window_that_rabbitmq_takes_back_is_counted_by_the_run_that_moves_it_again() {
+    let (rabbit, home) = (Rabbit::with("forgotten"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let (_connection, channel) = rabbit.channel().await;
+    goods::declare(&channel, "paid", "classic").await;
+    goods::put(&channel, "paid", 0..10).await;
+    let wire = Wire::taking_back(&rabbit.uri());
+    let import = Import::new(&rabbit, &home).from(&wire.uri(&rabbit.uri()));
+    import.end(&["--window", "10"]);
+    goods::wait_for(&rabbit.uri(), "paid", 10).await;
+    let output = import.end(&["--window", "10"]);
+    let end = String::from_utf8_lossy(&output.stdout);
+    assert!(end.contains("up to 10 messages may be there twice, as RabbitMQ had handed them out before"), "{end}");
+}
+
+#[tokio::test]
 async fn what_comes_during_a_copy_is_not_taken_for_something_that_rabbitmq_took_back() {
     let (rabbit, home) = (Rabbit::with("grown"), Home::with(&small_shop()));
     let _dev = home.start();

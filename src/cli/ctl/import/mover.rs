@@ -285,6 +285,9 @@ impl Mover<'_> {
         let again =
             new.iter().filter(|message| message.redelivered && self.acknowledged.contains(&message.digest)).count();
         self.reached.doubled += u64::try_from(again).unwrap_or(u64::MAX);
+        // What it hands out again later shows only at the end, in the numbers.
+        let redelivered = new.iter().filter(|message| message.redelivered).count();
+        self.reached.redelivered += u64::try_from(redelivered - again).unwrap_or(u64::MAX);
         if !new.is_empty() {
             self.reached.stage = Stage::Publishing { count: u64::try_from(new.len()).unwrap_or(u64::MAX) };
             self.errand.folder.write(&self.reached, true)?;

@@ -117,9 +117,19 @@ fn sentences(row: &Row) -> Vec<String> {
             reached.doubled
         ));
     }
+    let again = reached.moved_again(left.messages);
+    if again > 0 {
+        told.push(format!(
+            "{queue}: up to {again} messages may be there twice, as RabbitMQ had handed them out before, and MOVED and LEFT \
+             are more than FOUND: it forgets acknowledgements when it crashes, or the queue's leader changes"
+        ));
+    }
     if left.messages > 0 && !reached.of.copy {
         let came = left.messages;
-        told.push(format!("{queue}: {came} messages came while it was moved; the same command moves them too"));
+        told.push(format!(
+            "{queue}: {came} messages came while it was moved, or RabbitMQ took back as many that were moved; the same \
+             command moves them too, and counts those that come a second time"
+        ));
     }
     if left.consumers > 0 && !reached.of.copy {
         told.push(format!(
@@ -206,6 +216,31 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!is_well(&Plan::default(), &[row], true));
+    }
+
+    #[test]
+    fn what_was_handed_out_before_may_be_there_twice_as_far_as_there_was_more_than_was_found() {
+        // Twenty were found.
+        for (copy, moved, left, redelivered, twice) in [
+            // Five acknowledgements are forgotten: in the middle, at the end, and that as the next run sees it.
+            (false, 20, 5, 5, 5),
+            (false, 20, 5, 0, 0),
+            (false, 25, 0, 5, 5),
+            // Programs had given back others too; and nothing but that has happened.
+            (false, 25, 0, 12, 5),
+            (false, 20, 0, 12, 0),
+            // Five are new.
+            (false, 25, 0, 0, 0),
+            (true, 20, 20, 20, 0),
+        ] {
+            let mut rows = [Row { left: Count { messages: left, consumers: 0 }, total: Some(left), ..row(None) }];
+            let reached = &mut rows[0].reached;
+            (reached.of.copy, reached.moved, reached.redelivered) = (copy, moved, redelivered);
+            let text = queues(&rows);
+            assert_eq!(text.contains(&format!("up to {twice} messages may be there twice")), twice > 0, "{text}");
+            assert_eq!(text.contains("twice"), twice > 0, "{text}");
+            assert_eq!(text.contains("or RabbitMQ took back as many"), left > 0 && !copy, "{text}");
+        }
     }
 
     #[test]

@@ -66,6 +66,9 @@ pub(super) struct Reached {
     /// How often RabbitMQ has handed out a message of the last slice, at most; 0 once that is moved. Of a copy: any message.
     #[serde(default)]
     pub(super) deliveries: u64,
+    /// Messages that came marked as handed out before, and were not counted in `doubled` for that.
+    #[serde(default)]
+    pub(super) redelivered: u64,
 }
 
 /// What is under way, and in doubt where this is found by the next run.
@@ -186,6 +189,7 @@ impl Reached {
             doubled: 0,
             without: Without::default(),
             deliveries: 0,
+            redelivered: 0,
         }
     }
 
@@ -193,6 +197,12 @@ impl Reached {
     pub(super) fn unless_taken(&self, window: usize) -> u64 {
         let known = u64::try_from(window + self.known.len()).unwrap_or(u64::MAX);
         (self.goal + known).saturating_sub(self.moved)
+    }
+
+    /// How many messages may have been moved a second time as RabbitMQ forgot their acknowledgement, where it has `left` now.
+    /// Each of them is marked as handed out before, which a new one is not, and is one more than was found.
+    pub(super) fn moved_again(&self, left: u64) -> u64 {
+        if self.of.copy { 0 } else { self.redelivered.min((self.moved + left).saturating_sub(self.found)) }
     }
 
     /// One message more that FerryMQ has.
