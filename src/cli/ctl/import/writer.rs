@@ -115,7 +115,8 @@ impl<'a> Writer<'a> {
             "it holds back publishers (connection.blocked), as its memory or its disk is short: let its consumers run, or give \
              it more"
         } else {
-            "a majority of the queue's mirrors may be away: look at `ferrymq ctl cluster`"
+            "a majority of the queue's mirrors may be away: look at `ferrymq ctl cluster`. Where a broker is out of reach and \
+             still runs, restart it or wait until it is Ready: else it can store these when it is back, and they come twice"
         };
         ImportError::Silent {
             side: self.link.side,
