@@ -4,7 +4,10 @@ use std::{
     collections::{BTreeSet, HashMap},
     future::poll_fn,
     net::Ipv4Addr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Poll,
     time::Duration,
 };
@@ -13,8 +16,9 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ConsumerId, Identity, VirtualHostName, events};
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
-use ferrymq_replication::{DiskReader, Group, Timing};
+use ferrymq_replication::{DiskReader, Group, Lane, NodeId, Timing, Transport, TransportError};
 use ferrymq_testkit::SimulatedDisk;
+use futures::future::BoxFuture;
 use tokio::{
     net::TcpListener,
     task::JoinHandle,
@@ -29,6 +33,7 @@ use crate::{
     identity::Membership,
     link::{Hello, Peer, Receive, listen},
     session::Session,
+    shard::ShardState,
 };
 
 /// How a node is set up that has its data on this disk.
@@ -150,6 +155,38 @@ pub(super) async fn lead_catalogue(node: &Inner) -> Arc<Group<CatalogueMachine>>
     let mut leadership = group.leadership();
     assert!(leadership.wait_for(|now| now.leading).await.is_ok());
     group
+}
+
+/// The way to the only other replica, where there is one.
+#[derive(Default)]
+pub(crate) struct Way {
+    to: Option<Arc<Group<ShardState>>>,
+    pub(crate) is_cut: AtomicBool,
+}
+
+impl Way {
+    pub(crate) fn to(replica: Arc<Group<ShardState>>) -> Arc<Self> {
+        Arc::new(Self { to: Some(replica), ..Self::default() })
+    }
+}
+
+impl Transport for Way {
+    fn call(
+        &self,
+        node: NodeId,
+        _: Lane,
+        _: u32,
+        request: Bytes,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        Box::pin(async move {
+            let answer = match &self.to {
+                Some(to) if !self.is_cut.load(Ordering::Relaxed) => to.handle(request).await,
+                _ => Err("it is cut off".to_owned()),
+            };
+            answer.map_err(|reason| TransportError::Failed { node, reason })
+        })
+    }
 }
 
 /// Node 2, to which those lanes open whose hello this takes.

@@ -241,33 +241,13 @@ mod tests {
         sync::{Arc, Mutex},
     };
 
-    use bytes::Bytes;
-    use ferrymq_replication::{Group, Lane, Leadership, Transport, TransportError};
-    use futures::future::BoxFuture;
+    use ferrymq_replication::{Group, Leadership, Transport};
 
     use super::*;
     use crate::{
-        node::fixture::{self, lead_catalogue, leader},
+        node::fixture::{self, Way, lead_catalogue, leader},
         shard::ShardState,
     };
-
-    /// The way to the only other replica.
-    struct To(Arc<Group<ShardState>>);
-
-    impl Transport for To {
-        fn call(
-            &self,
-            node: NodeId,
-            _: Lane,
-            _: u32,
-            request: Bytes,
-            _: Duration,
-        ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-            Box::pin(
-                async move { self.0.handle(request).await.map_err(|reason| TransportError::Failed { node, reason }) },
-            )
-        }
-    }
 
     async fn group_at(node: &Inner, id: NodeId, shard: u32, transport: Arc<dyn Transport>) -> Arc<Group<ShardState>> {
         let machine = Arc::new(Mutex::new(ShardState::new(shard, node.backstage(), Some(node.store.pages()))));
@@ -318,7 +298,7 @@ mod tests {
             node.catalogue.get().unwrap().group.machine().catalogue.records.shards.insert(shard, record);
         };
         let learner = group_at(&other, 2, shard, other.backstage()).await;
-        let group = group_at(&node, 1, shard, Arc::new(To(learner))).await;
+        let group = group_at(&node, 1, shard, Way::to(learner)).await;
         let alone = BTreeSet::from([1]);
         group.initialize(alone.clone()).await.unwrap();
         assert!(group.leadership().wait_for(|now| now.leading).await.is_ok());

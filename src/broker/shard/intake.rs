@@ -202,48 +202,19 @@ fn answer(reply: Bytes, requests: Vec<Asked>, shard: u32, answers: &dyn Answers)
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        collections::BTreeSet,
-        sync::atomic::{AtomicBool, Ordering},
-    };
+    use std::{collections::BTreeSet, sync::atomic::Ordering};
 
     use ferrymq_queue::{ConsumerKey, QueueId};
-    use ferrymq_replication::{Lane, Timing, Transport, TransportError};
+    use ferrymq_replication::Timing;
     use ferrymq_testkit::SimulatedDisk;
     use tokio::{sync::mpsc, task::yield_now};
 
     use super::*;
     use crate::{
         data,
-        node::fixture,
+        node::fixture::{self, Way},
         shard::{Handed, Outlet},
     };
-
-    /// The way to the only other replica, where there is one.
-    #[derive(Default)]
-    struct Way {
-        to: Option<Arc<Group<ShardState>>>,
-        is_cut: AtomicBool,
-    }
-
-    impl Transport for Way {
-        fn call(
-            &self,
-            node: NodeId,
-            _: Lane,
-            _: u32,
-            request: Bytes,
-            _: Duration,
-        ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
-            Box::pin(async move {
-                let answer = match &self.to {
-                    Some(to) if !self.is_cut.load(Ordering::Relaxed) => to.handle(request).await,
-                    _ => Err("it is cut off".to_owned()),
-                };
-                answer.map_err(|reason| TransportError::Failed { node, reason })
-            })
-        }
-    }
 
     struct NoConsumers;
 
@@ -286,7 +257,7 @@ mod tests {
         let story = async {
             let patient = Timing { election: (Duration::from_secs(60), Duration::from_secs(90)), ..Timing::default() };
             let mirror = replica(2, Arc::default(), patient).await;
-            let way = Arc::new(Way { to: Some(mirror.clone()), ..Way::default() });
+            let way = Way::to(mirror.clone());
             let leader = replica(1, way.clone(), Timing::default()).await;
             leader.initialize(BTreeSet::from([1])).await.unwrap();
             assert!(leader.leadership().wait_for(|now| now.leading).await.is_ok());
