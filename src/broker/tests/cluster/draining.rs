@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
-use ferrymq_broker::{ClusterView, Formation, Node, NodeView, PlacementRefusal};
+use ferrymq_broker::{ClusterView, Formation, Node, NodeView, PlacementRefusal, ShardView};
 
 use ferrymq_core::{QueueDeclaration, Session as _};
 use tokio::net::TcpListener;
@@ -11,25 +11,22 @@ use crate::{Archives, Client, Cluster, SEGMENT_BYTES, bodies, in_time, reading, 
 
 const QUEUES: [&str; 4] = ["a", "b", "c", "d"];
 
+fn listed(view: &ClusterView, ordinal: u32) -> Option<&NodeView> {
+    view.nodes.iter().find(|node| node.ordinal == ordinal)
+}
+
 impl Cluster {
     async fn view(&self, ordinal: usize) -> ClusterView {
-        loop {
-            if let Ok(view) = self.node(ordinal).cluster().await {
-                return view;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        self.until_view(ordinal, |_| true).await
     }
 
     /// What the cluster says of a node.
     async fn seen(&self, ordinal: u32) -> Option<NodeView> {
-        self.view(0).await.nodes.into_iter().find(|node| node.ordinal == ordinal)
+        listed(&self.view(0).await, ordinal).cloned()
     }
 
     async fn emptied(&self, ordinal: u32) {
-        while self.seen(ordinal).await.unwrap().replicas > 0 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        self.until_view(0, |view| listed(view, ordinal).unwrap().replicas == 0).await;
         self.all_healthy().await;
     }
 
@@ -92,9 +89,7 @@ async fn a_node_that_is_emptied_holds_nothing_on_its_disk_and_can_go_and_all_mes
         }
 
         cluster.node(0).remove_node(3).await.unwrap();
-        while cluster.seen(3).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.until_view(0, |view| listed(view, 3).is_none()).await;
         cluster.stop(3).await;
         cluster.all_healthy().await;
         assert_eq!(cluster.client(1).await.take_all(&QUEUES, 801).await.len(), 801);
@@ -204,20 +199,13 @@ async fn shards_with_one_mirror_are_shared_evenly_with_all_their_messages_once_a
         assert!(cluster.view(0).await.level < 7, "nothing is uneven yet");
 
         cluster.start(3).await;
-        while cluster.seen(3).await.is_none() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.until_view(0, |view| listed(view, 3).is_some()).await;
         cluster.node(0).set_zone(3, "a".into()).await.unwrap();
         cluster.until_it_has(7).await;
         cluster.all_serve().await;
         // The view that is judged is one in which every shard has arrived.
-        let view = loop {
-            let view = cluster.view(0).await;
-            if view.shards.iter().all(|shard| shard.is_healthy() && shard.voters == shard.placed_on) {
-                break view;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let has_arrived = |shard: &ShardView| shard.is_healthy() && shard.voters == shard.placed_on;
+        let view = cluster.until_view(0, |view| view.shards.iter().all(has_arrived)).await;
 
         let single: Vec<_> = view.shards.iter().filter(|shard| shard.voters.len() == 1).collect();
         assert_eq!(single.len(), 12);
@@ -306,9 +294,7 @@ async fn of_two_nodes_one_goes_on_alone_once_the_other_has_left() {
         cluster.emptied(goes).await;
         cluster.node(stays).remove_node(goes).await.unwrap();
         // As the operator does: it is stopped as soon as it is not listed.
-        while cluster.view(stays).await.nodes.len() > 1 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.until_view(stays, |view| view.nodes.len() <= 1).await;
         cluster.stop(goes as usize).await;
         cluster.client(stays).await.declare("q").await;
     })
@@ -458,11 +444,8 @@ async fn no_shard_goes_back_to_a_node_that_left_since_the_last_snapshot_when_all
         for ordinal in [0, 2] {
             cluster.start(ordinal).await;
         }
-        let goes_back = async {
-            while !cluster.view(0).await.shards.iter().any(|it| it.leader.is_some() && it.voters.contains(&left)) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
+        let needs_it = |shard: &ShardView| shard.leader.is_some() && shard.voters.contains(&left);
+        let goes_back = cluster.until_view(0, |view| view.shards.iter().any(needs_it));
         let went_back = tokio::time::timeout(Duration::from_secs(3), goes_back).await.is_ok();
         assert!(!went_back, "a shard needs the vote of a node that is none any more");
         cluster.stop(2).await;
@@ -492,9 +475,7 @@ async fn publishers_do_not_wait_for_a_broker_that_is_gone() {
         cluster.node(0).drain(3, true).await.unwrap();
         cluster.emptied(3).await;
         cluster.node(0).remove_node(3).await.unwrap();
-        while cluster.seen(3).await.is_some() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.until_view(0, |view| listed(view, 3).is_none()).await;
         // It still runs, takes too much memory, and says so.
         cluster.memory.store(65 << 20, Ordering::Relaxed);
         until("publishers wait", || cluster.node(3).statistics().publishers_blocked).await;

@@ -16,8 +16,8 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_broker::{
-    ArchiveOpener, Archiving, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, Node, Scrubbing, Session,
-    Settings, Tcp, Timing,
+    ArchiveOpener, Archiving, ClusterView, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, Node, Scrubbing,
+    Session, Settings, Tcp, Timing,
 };
 use ferrymq_core::{
     Broker, Confirmation, Credentials, Delivery, Event, EventReceiver, ExchangeName, LogPosition, Login, LoginRefused,
@@ -191,11 +191,17 @@ impl Cluster {
     }
 
     async fn all_healthy(&self) {
+        let first = self.nodes.iter().position(Option::is_some).unwrap();
+        self.until_view(first, |view| view.shards.iter().all(ferrymq_broker::ShardView::is_healthy)).await;
+    }
+
+    /// Waits until a node has a view of the cluster in which something is so, and gives that.
+    async fn until_view(&self, ordinal: usize, holds: impl Fn(&ClusterView) -> bool) -> ClusterView {
         loop {
-            if let Ok(view) = self.nodes.iter().flatten().next().unwrap().cluster().await
-                && view.shards.iter().all(ferrymq_broker::ShardView::is_healthy)
+            if let Ok(view) = self.node(ordinal).cluster().await
+                && holds(&view)
             {
-                return;
+                return view;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use ferrymq_broker::{ClusterView, Node, Settings, ShardView, Topic, TopicLog};
@@ -421,9 +420,7 @@ async fn a_broker_without_room_to_be_filled_anew_is_filled_on_a_new_volume() {
     in_time(async {
         let (mut cluster, old) = without_room_to_be_filled().await;
         let before = set_aside(&old);
-        while !others_have_all(&cluster.node(0).cluster().await.unwrap()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        cluster.until_view(0, others_have_all).await;
 
         // Killed first: a stop in order waits for the full disk, for up to half a minute.
         let retained = old.kill();
