@@ -8,6 +8,7 @@ mod partings;
 mod retained;
 mod secrets;
 mod told;
+mod unreadable;
 mod verifications;
 mod widening;
 

@@ -391,7 +391,7 @@ async fn users(
         .watches_stream(patient(secrets), move |secret: Touched<Secret>| {
             wake(&known, &of_secret, |user| reads(user, &secret))
         });
-    control("User", controller, |it, context| if_readable(it, context, user::reconcile), context, metrics).await;
+    control("User", controller, |it, context| Box::pin(user::reconcile_watched(it, context)), context, metrics).await;
 }
 
 async fn backups(

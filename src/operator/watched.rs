@@ -46,10 +46,10 @@ impl<K> Watched<K> {
 /// What can be known of a resource that is written otherwise than this version knows it.
 #[derive(Debug, Clone)]
 pub(crate) struct Unreadable {
-    metadata: ObjectMeta,
+    pub(crate) metadata: ObjectMeta,
     /// As it is written.
     pub(crate) spec: Value,
-    conditions: Vec<Condition>,
+    pub(crate) conditions: Vec<Condition>,
     /// Which field it is, and what is wrong with it.
     why: String,
 }

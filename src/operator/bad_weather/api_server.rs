@@ -253,6 +253,10 @@ impl ApiServer {
         if (*method == Method::PUT || *method == Method::PATCH && !given.is_null()) && given != version {
             return said(&json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "modified"}));
         }
+        // Of what comes with a status, the spec is not taken.
+        if let Some(there) = there.filter(|_| *method == Method::PUT && path.ends_with("/status")) {
+            object["spec"] = there["spec"].clone();
+        }
         // Applying takes no key away that a Secret was created with, where a test says who did that.
         let keeps = |there: &Value| there["kind"] == "Secret" && there["metadata"]["managedFields"].is_array();
         if let Some(there) = there.filter(|there| is_merge || keeps(there)) {

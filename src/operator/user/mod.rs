@@ -7,10 +7,12 @@ mod links;
 mod orphans;
 mod plan;
 mod status;
+mod unreadable;
 mod withheld;
 
 pub(crate) use links::UserLinks;
 pub(crate) use orphans::{NextLooks, remove_orphans};
+pub(crate) use unreadable::reconcile_watched;
 
 use std::{sync::Arc, time::Duration};
 
