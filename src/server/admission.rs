@@ -1,6 +1,14 @@
 //! Who is let in: places for clients, on all listeners together, and what is said to those for whom there is none.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use ferrymq_amqp::Complaints;
 use ferrymq_core::{
@@ -21,18 +29,18 @@ const PLACES: MostPlaces =
 const TOLD_AT_A_TIME: usize = 64;
 /// What a stranger can have a broker keep by stopping in the middle of a TLS handshake, about. No budget counts that.
 const HANDSHAKE_BYTES: u64 = 72 << 10;
+/// What it can have the system keep, by sending what is not read: the buffer that Linux begins with (`net.ipv4.tcp_rmem`).
+const UNREAD_BYTES: u64 = 128 << 10;
 /// The part of a broker's memory that strangers can have so: one of so many.
-const FOR_HANDSHAKES: u64 = 8;
+const FOR_STRANGERS: u64 = 4;
 /// Places for strangers, however little memory there is.
 const LEAST_STRANGERS: usize = 64;
 
 /// The places of a broker that may use so many bytes of memory.
 pub(crate) fn places(memory: u64, has_tls: bool) -> MostPlaces {
-    if !has_tls {
-        return PLACES;
-    }
-    let handshakes = usize::try_from(memory / FOR_HANDSHAKES / HANDSHAKE_BYTES).unwrap_or(usize::MAX);
-    MostPlaces { of_strangers: handshakes.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
+    let each = if has_tls { UNREAD_BYTES + HANDSHAKE_BYTES } else { UNREAD_BYTES };
+    let strangers = usize::try_from(memory / FOR_STRANGERS / each).unwrap_or(usize::MAX);
+    MostPlaces { of_strangers: strangers.clamp(LEAST_STRANGERS, PLACES.of_strangers), ..PLACES }
 }
 
 /// Lets clients in.
@@ -59,7 +67,7 @@ impl Admission {
         let is_room = self.descriptors.have_room_for(socket);
         match self.places.take(address.ip(), is_room) {
             Ok((place, lost)) => {
-                Some(Admitted { door: Door { broker, entry: Entry::Open(Arc::new(place)) }, lost: Some(lost) })
+                Some(Admitted { door: Door::new(broker, Entry::Open(Arc::new(place))), lost: Some(lost) })
             }
             Err(why) => {
                 let advice = match why {
@@ -69,10 +77,7 @@ impl Admission {
                 };
                 self.complaints.tell(&format!("clients are turned away: {why}; {advice}"));
                 let turn = self.told.clone().try_acquire_owned().ok()?;
-                Some(Admitted {
-                    door: Door { broker, entry: Entry::Closed { why, _turn: Arc::new(turn) } },
-                    lost: None,
-                })
+                Some(Admitted { door: Door::new(broker, Entry::Closed { why, _turn: Arc::new(turn) }), lost: None })
             }
         }
     }
@@ -121,9 +126,19 @@ impl<B> Admitted<B> {
 pub(crate) struct Door<B> {
     broker: B,
     entry: Entry,
+    has_logged_in: Arc<AtomicBool>,
 }
 
 impl<B> Door<B> {
+    fn new(broker: B, entry: Entry) -> Self {
+        Self { broker, entry, has_logged_in: Arc::default() }
+    }
+
+    /// Becomes true when its password was right.
+    pub(crate) fn has_logged_in(&self) -> Arc<AtomicBool> {
+        self.has_logged_in.clone()
+    }
+
     /// Holds its place for longer than the door is there.
     pub(crate) fn entry(&self) -> Entry {
         self.entry.clone()
@@ -150,6 +165,7 @@ impl<B: Broker> Broker for Door<B> {
             Entry::Open(place) => {
                 let identity = self.broker.authenticate(login).await?;
                 place.keep();
+                self.has_logged_in.store(true, Ordering::Relaxed);
                 Ok(identity)
             }
         }
@@ -170,12 +186,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strangers_in_the_middle_of_a_tls_handshake_have_a_small_part_of_the_memory() {
+    fn strangers_have_a_part_of_the_memory_with_what_is_unread_and_their_tls_handshakes() {
         for memory in [64 << 20, 150 << 20, 600 << 20, u64::MAX] {
-            let strangers = places(memory, true).of_strangers;
-            assert!(strangers as u64 * HANDSHAKE_BYTES <= memory / FOR_HANDSHAKES, "{strangers} with {memory} bytes");
-            assert_eq!(places(memory, false).of_strangers, PLACES.of_strangers);
+            for (has_tls, each) in [(false, UNREAD_BYTES), (true, UNREAD_BYTES + HANDSHAKE_BYTES)] {
+                let strangers = places(memory, has_tls).of_strangers;
+                assert!(strangers as u64 * each <= memory / FOR_STRANGERS, "{strangers} with {memory} bytes");
+            }
         }
+        assert_eq!(places(1 << 30, false).of_strangers, PLACES.of_strangers);
         assert_eq!(places(0, true).of_strangers, LEAST_STRANGERS);
     }
 }

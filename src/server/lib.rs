@@ -15,6 +15,7 @@
 //! | `links.rs` | links to other brokers over TLS |
 //! | `listeners.rs` | clients' connections |
 //! | `admission.rs` | who is let in, and what the others are told |
+//! | `wary.rs` | a client's socket, of which little is kept and read before the login |
 //! | `descriptors.rs` | how many files and sockets may be open |
 //! | `admin.rs`, `users.rs`, `backups.rs` | the node as the admin port |
 //! | `archives.rs` | archives, opened as the configuration says |
@@ -39,6 +40,7 @@ mod metrics;
 mod start;
 mod users;
 mod verify;
+mod wary;
 
 pub use archives::{ArchiveOpenError, open_archive};
 pub use ferrymq_amqp::check_publish;

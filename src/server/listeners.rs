@@ -24,7 +24,10 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::admission::{Admission, Admitted, Door};
+use crate::{
+    admission::{Admission, Admitted, Door},
+    wary::Wary,
+};
 
 /// How long clients may take to let go when the broker stops.
 const FAREWELL: Duration = Duration::from_secs(3);
@@ -161,13 +164,24 @@ async fn serve<B: Broker>(
     let Clients { settings, admission, stop, .. } = clients;
     let Admitted { door, lost } = admitted;
     let (accepted, socket) = Accepted::new(socket);
+    let socket = Wary::new(socket, door.has_logged_in());
     // The place is held for as long as the system keeps something for this client.
     let _entry = door.entry();
     // In a box each: it has room for all that a client may ask for, which every layer around it would have once more, and so
     // would clients without TLS for what that takes. Thousands are idle.
     let served = async {
         match tls {
-            None => Box::pin(ferrymq_amqp::serve_watched(door, socket, has_gone, address, settings, stop)).await,
+            None => {
+                Box::pin(ferrymq_amqp::serve_watched(
+                    door,
+                    socket,
+                    |wary| has_gone(wary.lent()),
+                    address,
+                    settings,
+                    stop,
+                ))
+                .await
+            }
             Some(tls) => Box::pin(secured(tls, door, socket, address, settings, stop)).await,
         }
         accepted.drain().await;
@@ -180,7 +194,7 @@ async fn serve<B: Broker>(
 async fn secured<B: Broker>(
     tls: Secured,
     door: Door<B>,
-    socket: Lent,
+    socket: Wary,
     address: SocketAddr,
     settings: Arc<Settings>,
     told: watch::Receiver<bool>,
@@ -203,7 +217,8 @@ async fn secured<B: Broker>(
     drop(side);
     match accepted {
         Ok(socket) => {
-            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket()), address, settings, told).await;
+            ferrymq_amqp::serve_watched(door, socket, |tls| has_gone(tls.socket().lent()), address, settings, told)
+                .await;
         }
         Err(error) if !is_news(&error.to_string()) => {}
         Err(AcceptError::Plain) => tracing::warn!(
@@ -288,6 +303,27 @@ mod tests {
         while !has_gone(&accepted) {
             tokio::task::yield_now().await;
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn who_gives_the_right_password_is_no_stranger_to_its_socket() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("amqp://guest:guest@{}", listener.local_addr().unwrap());
+        let (admission, (_stop, stop)) =
+            (Arc::new(Admission::new(places(u64::MAX, false), Descriptors::raise())), watch::channel(false));
+        let clients = Clients { broker: FakeBroker::new(), settings: Arc::default(), admission, stop };
+        let accept = async {
+            let (socket, address) = listener.accept().await.unwrap();
+            let admitted = clients.admission.admit(&socket, address, clients.broker.clone()).unwrap();
+            let has_logged_in = admitted.door.has_logged_in();
+            assert!(!has_logged_in.load(Ordering::Relaxed));
+            tokio::spawn(serve(admitted, None, socket, address, clients.clone()));
+            has_logged_in
+        };
+        let (connection, has_logged_in) =
+            tokio::join!(Connection::connect(&uri, ConnectionProperties::default()), accept);
+        connection.unwrap().close(200, "done".into()).await.unwrap();
+        assert!(has_logged_in.load(Ordering::Relaxed));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
