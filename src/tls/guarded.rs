@@ -5,6 +5,9 @@
 //!
 //! So records are counted beneath TLS, and taken off again above it where they had plaintext. Records, not bytes: one may have a
 //! single byte, or much padding, or a long chain of certificates; and a byte that paid for its record would pay for an update too.
+//!
+//! Bytes are counted too, from one plaintext to the next: rustls gathers 64 KiB of a handshake message at any time, and keeps
+//! them for as long as the rest does not come. After the handshake an honest one has five bytes.
 
 use std::{
     io::{self, IoSlice},
@@ -25,8 +28,12 @@ const MOST_BARREN: usize = 256;
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 /// So many bytes of plaintext make up for one of them.
 const RECORD_WORTH: usize = 1024;
+/// The most bytes from one plaintext to the next: the largest record, and the 32 updates of keys that rustls allows in a row.
+const MOST_BETWEEN: usize = 20 << 10;
+/// No more is read beyond the end of a record: what comes together with plaintext is not counted. rustls begins with as much.
+const AHEAD: usize = 4096;
 
-/// An accepted connection of TLS. Reading fails where the other side sends many records without plaintext.
+/// An accepted connection of TLS. Reading fails where the other side sends many records or bytes without plaintext.
 pub struct Guarded<T> {
     tls: TlsStream<Counted<T>>,
     /// What went wrong behind the plaintext that was read last.
@@ -36,7 +43,14 @@ pub struct Guarded<T> {
 impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
     /// Does the handshake, whose records count too. Not bounded in time.
     pub(crate) async fn accept(acceptor: &TlsAcceptor, socket: T) -> io::Result<Self> {
-        let counted = Counted { socket, records: Records::default(), owed: 0, since: Instant::now() };
+        let counted = Counted {
+            socket,
+            records: Records::default(),
+            owed: 0,
+            since: Instant::now(),
+            between: 0,
+            has_spoken: false,
+        };
         Ok(Self { tls: acceptor.accept(counted).await?, failed: None })
     }
 
@@ -55,6 +69,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
             Pin::new(&mut self.tls).consume(count);
             let counted = self.tls.get_mut().0;
             counted.owed = counted.owed.saturating_sub(worth);
+            counted.between = 0;
+            counted.has_spoken = true;
         }
         Poll::Ready(Ok(count))
     }
@@ -113,6 +129,10 @@ struct Counted<T> {
     owed: usize,
     /// When that was forgotten last.
     since: Instant,
+    /// Bytes that were read since plaintext was taken last.
+    between: usize,
+    /// Whether any was. Until then the handshake may go on, which whoever accepts bounds in time.
+    has_spoken: bool,
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for Counted<T> {
@@ -127,9 +147,20 @@ impl<T: AsyncRead + Unpin> AsyncRead for Counted<T> {
             this.owed = 0;
             this.since = Instant::now();
         }
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut this.socket).poll_read(cx, buf))?;
-        this.owed += this.records.count(&buf.filled()[before..]) * RECORD_WORTH;
+        let is_long = this.between > MOST_BETWEEN;
+        if is_long && this.has_spoken {
+            let why = "it sends more than 20 KiB of TLS without data, such as a long handshake message";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
+        }
+        // Nothing is read together with the end of a long handshake, so that rustls lets go of the room that it made for it.
+        let most = this.records.missing() + if is_long { 0 } else { AHEAD };
+        let most = most.min(buf.remaining());
+        let mut part = ReadBuf::new(buf.initialize_unfilled_to(most));
+        ready!(Pin::new(&mut this.socket).poll_read(cx, &mut part))?;
+        let count = part.filled().len();
+        this.owed += this.records.count(part.filled()) * RECORD_WORTH;
+        this.between = this.between.saturating_add(count);
+        buf.advance(count);
         Poll::Ready(Ok(()))
     }
 }
@@ -171,6 +202,11 @@ struct Records {
 }
 
 impl Records {
+    /// Bytes until the end of the record that has begun, or else of the next header. Never none.
+    fn missing(&self) -> usize {
+        if self.left > 0 { self.left } else { self.header.len() - self.seen }
+    }
+
     /// How many headers end in these bytes, which come next.
     fn count(&mut self, mut bytes: &[u8]) -> usize {
         let mut count = 0;
@@ -195,6 +231,10 @@ impl Records {
 mod tests {
     use std::time::SystemTime;
 
+    use rustls::{
+        ConnectionTrafficSecrets, ContentType, ProtocolVersion, SupportedCipherSuite,
+        crypto::cipher::{OutboundChunks, OutboundPlainMessage},
+    };
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
     use super::*;
@@ -210,7 +250,8 @@ mod tests {
         let (certificate, key) = (issued.certificate.as_bytes().to_vec(), issued.key.as_bytes().to_vec());
         let identity = Identity::check(&Files { certificate, key, authorities: None }, now).unwrap();
         let side = ClientSide::make(&identity, &()).unwrap();
-        let trust = Trust::new(authority.pem().certificate.as_bytes(), name).unwrap();
+        let mut trust = Trust::new(authority.pem().certificate.as_bytes(), name).unwrap();
+        trust.client.enable_secret_extraction = true;
         let (near, far) = duplex(4 << 20);
         let dialled = trust.connector().connect(trust.name.clone(), near);
         let (client, server) = tokio::join!(dialled, Guarded::accept(&side.acceptor, far));
@@ -261,6 +302,46 @@ mod tests {
             server.read_exact(&mut [0; 10]).await.unwrap();
             tokio::time::advance(FORGOTTEN_AFTER).await;
         }
+    }
+
+    /// Sends a byte of data, then so many records of 15 KiB of a handshake message that has more, and goes.
+    async fn leave_unfinished(client: Client, records: usize) {
+        let (mut socket, tls) = client.into_inner();
+        let Some(SupportedCipherSuite::Tls13(suite)) = tls.negotiated_cipher_suite() else { panic!("not TLS 1.3") };
+        let (first, secrets) = tls.dangerous_extract_secrets().unwrap().tx;
+        let mut encrypter = match secrets {
+            ConnectionTrafficSecrets::Aes128Gcm { key, iv }
+            | ConnectionTrafficSecrets::Aes256Gcm { key, iv }
+            | ConnectionTrafficSecrets::Chacha20Poly1305 { key, iv } => suite.aead_alg.encrypter(key, iv),
+            _ => panic!("an unknown cipher"),
+        };
+        let mut piece = vec![0_u8; 15 << 10];
+        piece[..4].copy_from_slice(&[24, 0, 0xff, 0]);
+        let mut texts = vec![(ContentType::ApplicationData, &b"!"[..])];
+        texts.resize(1 + records, (ContentType::Handshake, &piece[..]));
+        for (number, (typ, text)) in (first..).zip(texts) {
+            let plain =
+                OutboundPlainMessage { typ, version: ProtocolVersion::TLSv1_2, payload: OutboundChunks::Single(text) };
+            let record = encrypter.encrypt(plain, number).unwrap().encode();
+            socket.write_all(&record).await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_sends_a_long_handshake_message_behind_data_is_read_no_further() {
+        for (records, is_ended) in [(1, false), (2, true), (4, true)] {
+            let (client, mut server) = connected().await;
+            leave_unfinished(client, records).await;
+            let error = server.read_to_end(&mut Vec::new()).await.unwrap_err();
+            assert_eq!(error.to_string().contains("long handshake message"), is_ended, "{records}: {error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_largest_records_are_read_behind_as_many_updates_of_keys_as_there_may_be() {
+        let (mut client, mut server) = connected().await;
+        send(&mut client, 6, 30, &vec![7; 16 << 10]).await;
+        server.read_exact(&mut vec![0; 6 * (16 << 10)]).await.unwrap();
     }
 
     #[test]
