@@ -80,19 +80,38 @@ fn of_pods(template: &PodTemplateSpec) -> BTreeSet<String> {
 pub(super) fn trouble(cluster: &Cluster, kept: Option<&Recipe>, observed: &Observed) -> Option<Trouble> {
     let mounted = kept.map_or_else(|| of_spec(cluster), |kept| of_pods(&kept.template));
     let (name, why) = observed.unusable_claims.iter().find(|(name, _)| mounted.contains(name.as_str()))?;
-    let out = "take it out of spec.backup or spec.restoreFrom, and let the brokers be restarted";
+    let instead = kept.filter(|_| !of_spec(cluster).contains(name)).and_then(|kept| awaited(cluster, kept, observed));
+    let out = match instead {
+        Some(instead) => format!("see to the one that the spec names now: {}", instead.message),
+        None => "take it out of spec.backup or spec.restoreFrom, and let the brokers be restarted".to_owned(),
+    };
+    let follows = "no broker's pod starts without it: none is restarted, and none should be stopped";
+    Some(told(cluster, name, why, follows, &out))
+}
+
+/// Why pods stay made of what was decided `before`: the spec names a claim that cannot be counted on, and that this, or what served
+/// before it, does without. No broker would be restarted to try the new template, so nothing would put the old one back.
+pub(super) fn awaited(cluster: &Cluster, before: &Recipe, observed: &Observed) -> Option<Trouble> {
+    let (asked, decided) = (of_spec(cluster), of_pods(&before.template));
+    let served = before.served.as_ref().map(|served| of_pods(&served.template));
+    let is_mounted = |name: &str| decided.contains(name) && served.as_ref().is_none_or(|served| served.contains(name));
+    let mut unusable = observed.unusable_claims.iter();
+    let (name, why) = unusable.find(|(name, _)| asked.contains(name.as_str()) && !is_mounted(name.as_str()))?;
+    let follows = "no pod would start with it: pods stay as they are, whatever else the spec asks of them";
+    Some(told(cluster, name, why, follows, "take it out of spec.backup or spec.restoreFrom"))
+}
+
+/// How a claim is, what `follows` from that, and what to do; `out` is the way to do without it.
+fn told(cluster: &Cluster, name: &str, why: &Unusable, follows: &str, out: &str) -> Trouble {
     let (state, advice) = match why {
         Unusable::Missing => ("is not there".to_owned(), format!("make it, or {out}")),
         Unusable::Terminating => ("is being deleted".to_owned(), out.to_owned()),
         Unusable::Lost => ("has lost its volume".to_owned(), format!("bring that back, or {out}")),
         Unusable::Unread(error) => (format!("cannot be read ({error})"), "it is asked for again".to_owned()),
     };
-    Some(Trouble {
+    Trouble {
         reason: Reason::VolumeNotBound,
-        message: format!(
-            "PersistentVolumeClaim {name} {state}, and no broker's pod starts without it: none is restarted, and none \
-             should be stopped; {advice}"
-        ),
+        message: format!("PersistentVolumeClaim {name} {state}, and {follows}; {advice}"),
         stalls: cluster.replicas > 0 && !matches!(why, Unusable::Unread(_)),
-    })
+    }
 }

@@ -297,6 +297,7 @@ fn pods(cluster: &Cluster, observed: &Observed, before: Option<Recipe>, asked: A
         _ if !is_recorded => Gate::Record,
         Some(true) => Gate::Restore,
         _ if awaits_certificate => Gate::Certificate,
+        _ if archive_claims::awaited(cluster, &before, observed).is_some() => Gate::Claim,
         // What cannot start is not kept until a window opens.
         _ if fails => Gate::Open,
         Some(false) => Gate::Restore,

@@ -167,7 +167,7 @@ fn restored(observed: &Observed) -> Option<RestoredSummary> {
 
 fn update_plan(cluster: &Cluster, update: &Update) -> UpdatePlan {
     let (waits_for, next_window) = match update.gate {
-        Gate::Open | Gate::Restore | Gate::Certificate | Gate::Record => (None, None),
+        Gate::Open | Gate::Restore | Gate::Certificate | Gate::Claim | Gate::Record => (None, None),
         Gate::Approval => (Some(PlanWaitsFor::Approval), None),
         Gate::Window(opens) => (Some(PlanWaitsFor::MaintenanceWindow), opens.map(Time)),
     };

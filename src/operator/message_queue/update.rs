@@ -36,6 +36,8 @@ pub(crate) enum Gate {
     Restore,
     /// When the certificate can be used that the spec asks for: brokers would lose theirs, or get somebody else's.
     Certificate,
+    /// When the claim of an archive can be used that the spec newly names: no pod would start.
+    Claim,
     /// When the ConfigMap is the cluster's own again: what is decided could not be recorded there.
     Record,
 }

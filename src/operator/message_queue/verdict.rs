@@ -55,12 +55,13 @@ pub(crate) fn judge(
     troubles.splice(0..0, of_claims.iter().filter(|trouble| trouble.stalls).cloned());
     let replication = replication(observed);
     let scale = scale(cluster, observed, plan, done);
-    let update = update(cluster, plan, done, formation);
+    let awaited_claim = plan.kept.as_ref().and_then(|kept| archive_claims::awaited(cluster, kept, observed));
+    let update = update(cluster, plan, done, formation, awaited_claim.as_ref());
     let storage = with_filling(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
-    let of_archives = archive_claims::trouble(cluster, plan.kept.as_ref(), observed);
+    let of_archives = archive_claims::trouble(cluster, plan.kept.as_ref(), observed).or(awaited_claim);
     let stalled = stalled(plan, done, &troubles, &ready, &update, &storage, of_archives);
     let object_going = trouble::of_objects(observed);
     let reconciling = reconciling(cluster, done, &ready, &stalled, [&scale, &storage, &update, &exposed], object_going);
@@ -330,7 +331,13 @@ fn with_filling(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Ver
     }
 }
 
-fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&FormationRecord>) -> Verdict {
+fn update(
+    cluster: &Cluster,
+    plan: &Plan,
+    done: &Done,
+    formation: Option<&FormationRecord>,
+    awaited_claim: Option<&Trouble>,
+) -> Verdict {
     let kind = ConditionType::UpdateComplete;
     let names = |brokers: &[u32]| {
         brokers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect::<Vec<_>>().join(", ")
@@ -378,6 +385,11 @@ fn update(cluster: &Cluster, plan: &Plan, done: &Done, formation: Option<&Format
             Gate::Certificate => {
                 let why = &plan.certificates.judged.message;
                 let message = format!("{to_be}, when the certificate that spec.tls asks for can be used: {why}");
+                verdict(kind, false, Reason::RestartWaits, message)
+            }
+            Gate::Claim => {
+                let why = awaited_claim.map(|claim| format!(": {}", claim.message)).unwrap_or_default();
+                let message = format!("{to_be}, when the claim that the spec names can be used{why}");
                 verdict(kind, false, Reason::RestartWaits, message)
             }
             Gate::Record => {
