@@ -49,6 +49,7 @@ pub(crate) struct Unreadable {
     pub(crate) metadata: ObjectMeta,
     /// As it is written.
     pub(crate) spec: Value,
+    pub(crate) observed_generation: Option<i64>,
     pub(crate) conditions: Vec<Condition>,
     /// Which field it is, and what is wrong with it.
     why: String,
@@ -92,6 +93,7 @@ impl<'de, K: DeserializeOwned> Deserialize<'de> for Watched<K> {
         Ok(Self::Unreadable(Arc::new(Unreadable {
             metadata: metadata.unwrap_or_default(),
             spec: object.get("spec").cloned().unwrap_or_default(),
+            observed_generation: object.pointer("/status/observedGeneration").and_then(Value::as_i64),
             conditions: conditions.unwrap_or_default(),
             why: why.unwrap_or_default(),
         })))
@@ -218,16 +220,23 @@ where
     }
     tracing::warn!(%kind, name, namespace = resource.namespace(), why, "a resource cannot be read");
     context.tell(resource, EventType::Warning, Reason::Unreadable.as_str(), "Read", message).await;
-    let namespace = resource.namespace().unwrap_or_default();
+    patch_status(resource, json!({"observedGeneration": metadata.generation, "conditions": new}), context).await?;
+    Ok(Action::await_change())
+}
+
+/// Writes these fields of a status over the state that was read, also of a resource that cannot be read. Gives whether the
+/// resource is still there.
+pub(crate) async fn patch_status<K>(resource: &K, fields: Value, context: &Context) -> Result<bool, ReconcileError>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>,
+{
+    let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
     let api = Api::<DynamicObject>::namespaced_with(context.client.clone(), &namespace, &ApiResource::erase::<K>(&()));
-    let patch = json!({
-        "metadata": {"resourceVersion": metadata.resource_version},
-        "status": {"observedGeneration": metadata.generation, "conditions": new},
-    });
+    let patch = json!({"metadata": {"resourceVersion": resource.resource_version()}, "status": fields});
     match api.patch_status(&name, &PatchParams::default(), &Patch::Merge(patch)).await {
-        Ok(_) => Ok(Action::await_change()),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(Action::await_change()),
-        Err(source) => Err(ReconcileError::Status { what: format!("the status of {kind} {name}"), source }),
+        Ok(_) => Ok(true),
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+        Err(source) => Err(ReconcileError::Status { what: format!("the status of {} {name}", K::kind(&())), source }),
     }
 }
 

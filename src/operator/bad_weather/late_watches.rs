@@ -40,7 +40,7 @@ fn read<K: DeserializeOwned>(server: &ApiServer, object: &str) -> Arc<K> {
 }
 
 /// Of an operator whose watch has the cluster as it is now, and hears no more.
-fn watching(server: &Arc<ApiServer>) -> Arc<Context> {
+pub(super) fn watching(server: &Arc<ApiServer>) -> Arc<Context> {
     watching_with(server, resources().0)
 }
 

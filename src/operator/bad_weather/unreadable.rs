@@ -12,11 +12,12 @@ use super::{
     MINUTE,
     api_server::{ApiServer, Weather},
     condition,
+    late_watches::watching,
     partings::keep_deleted_user,
     told::with_broker,
     under,
 };
-use crate::names::USER_FINALIZER;
+use crate::{names::USER_FINALIZER, user::reconcile_watched};
 
 const PATH: &str = "/apis/ferrymq.io/v1alpha1/namespaces/shop/users/billing";
 
@@ -71,4 +72,20 @@ async fn a_user_that_cannot_be_read_is_not_let_go_before_a_broker_was_told() {
     assert_eq!(user["spec"]["passwordSecret"], json!({"vault": "shop"}), "it still cannot be read");
     let (_, _, why) = condition(&user, ConditionType::Ready);
     assert!(why.starts_with("the deletion waits"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_waits_is_no_error_is_said_once_and_leaves_the_rest_of_a_status_that_cannot_be_read() {
+    let server = with_later_user("Delete", true);
+    let mut user = server.object(PATH).unwrap();
+    user["status"] = json!({"binding": {"name": "orders-user-billing"}, "later": true});
+    server.keep(PATH, user);
+    let context = watching(&server);
+    for _ in 0..3 {
+        let watched = serde_json::from_value(server.object(PATH).unwrap()).unwrap();
+        reconcile_watched(Arc::new(watched), Arc::clone(&context)).await.unwrap();
+    }
+    assert_eq!((server.writes_of("users/billing/status"), server.events()), (1, 1));
+    let status = &server.object(PATH).unwrap()["status"];
+    assert_eq!((&status["binding"]["name"], &status["later"]), (&json!("orders-user-billing"), &json!(true)));
 }

@@ -1,9 +1,10 @@
 //! What a user is, for people and programs: pure, but for the one write at the end.
 
 use ferrymq_api::{Binding, CheckedUser, ConditionType, Reason, User, UserStatus, condition};
-use kube::{Api, ResourceExt, api::PostParams, runtime::events::EventType};
+use kube::runtime::events::EventType;
+use serde_json::json;
 
-use crate::{context::Context, error::ReconcileError, names, user::plan::Plan};
+use crate::{context::Context, error::ReconcileError, names, user::plan::Plan, watched::patch_status};
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
@@ -25,15 +26,10 @@ pub(crate) async fn publish(
     }
     let before = ready(&old).map(|condition| condition.reason);
     let now = ready(&new);
-    let name = resource.name_any();
-    let api = Api::<User>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
-    let mut changed = resource.clone();
-    changed.status = Some(new);
-    changed.metadata.managed_fields = None;
-    match api.replace_status(&name, &PostParams::default(), &changed).await {
-        Ok(_) => {}
-        Err(kube::Error::Api(status)) if status.code == 404 => return Ok(settled),
-        Err(source) => return Err(ReconcileError::Status { what: format!("the status of User {name}"), source }),
+    // Of a resource that cannot be read this is only a part, and the rest of its status stays. So would a field that is left out:
+    // `of` takes none away.
+    if !patch_status(resource, json!(new), context).await? {
+        return Ok(settled);
     }
     if let Some(now) = now.filter(|now| now.status == "False" && before.as_ref() != Some(&now.reason)) {
         let kind = if now.reason == Reason::ClusterNotReady.as_str() { EventType::Normal } else { EventType::Warning };

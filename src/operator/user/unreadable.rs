@@ -52,6 +52,10 @@ fn to_be_removed(unreadable: &Unreadable) -> Option<User> {
     if spec.deletion_policy != UserDeletionPolicy::Delete {
         return None;
     }
-    let status = UserStatus { conditions: unreadable.conditions.clone(), ..UserStatus::default() };
+    let status = UserStatus {
+        observed_generation: unreadable.observed_generation,
+        binding: None,
+        conditions: unreadable.conditions.clone(),
+    };
     Some(User { metadata: unreadable.metadata.clone(), spec, status: Some(status) })
 }
