@@ -49,6 +49,7 @@ use crate::{
     topic,
     touched::Touched,
     user,
+    waking::{is_of, is_user_of, reads, wake, wake_any},
     watched::{Resources, Watched, resources, say_unreadable},
 };
 
@@ -386,7 +387,7 @@ async fn users(
     let controller = Controller::for_stream(stream, known.store())
         .watches_stream(patient(changed_clusters(client, scope)), move |cluster| {
             of_cluster.user_links.forget(&cluster.namespace().unwrap_or_default(), &cluster.name_any());
-            wake(&all, &of_cluster, |user| is_of(&user.spec.cluster, user, &cluster))
+            wake_any(&all, &of_cluster, |user| is_user_of(user, &cluster))
         })
         .watches_stream(patient(secrets), move |secret: Touched<Secret>| {
             wake(&known, &of_secret, |user| reads(user, &secret))
@@ -407,35 +408,6 @@ async fn backups(
             wake(&known, &woken, |backup| is_of(&backup.spec.cluster, backup, &cluster))
         });
     control("Backup", controller, |it, context| if_readable(it, context, backup::reconcile), context, metrics).await;
-}
-
-/// Those that something happened to: they are looked at, and what they wait for may be soon.
-fn wake<K: Ours>(
-    all: &Resources<K>,
-    context: &Context,
-    is_concerned: impl Fn(&K) -> bool,
-) -> Vec<ObjectRef<Watched<K>>> {
-    all.select(is_concerned)
-        .into_iter()
-        .map(|resource| {
-            context.backoff.went_on(&resource.uid().unwrap_or_default());
-            ObjectRef::from_obj(&*resource).into_kind_unchecked(())
-        })
-        .collect()
-}
-
-/// Whether a resource that names this cluster means this very one.
-fn is_of<K: ResourceExt>(named: &str, resource: &K, cluster: &Watched<MessageQueue>) -> bool {
-    cluster.meta().name.as_deref() == Some(named) && resource.namespace() == cluster.namespace()
-}
-
-/// Whether something of a Secret is in what the clients of a user get, or that Secret is it.
-fn reads(user: &User, secret: &Touched<Secret>) -> bool {
-    let (name, cluster) = (secret.name_any(), &user.spec.cluster);
-    user.namespace() == secret.namespace()
-        && (user.spec.password_secret.as_ref().is_some_and(|secret| secret.name == name)
-            || names::user_secret(cluster, &user.name_any()) == name
-            || names::default_user_secret(cluster) == name)
 }
 
 /// What of a cluster makes a difference to its topics and users.
@@ -531,6 +503,24 @@ mod tests {
         timeout(PATIENCE, Box::pin(controller)).await.unwrap_err();
         uids.retain(|uid| context.backoff.failures(uid).is_none());
         assert_eq!(uids, ["same-name", "same-queue"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_that_cannot_be_read_hears_of_its_cluster() {
+        let client = listing(&serde_json::to_string(&resource("{storage: {size: 1Gi}}")).unwrap());
+        let context = Arc::new(context_with_topics(Vec::new()).0);
+        // The list is never whole, so nothing is reconciled: only who is woken is rid of its failure.
+        let (known, mut writer, _whole) = resources::<User>();
+        for name in ["orders", "another"] {
+            let later = serde_json::json!({"metadata": {"name": name, "namespace": "shop", "uid": name},
+                "spec": {"cluster": name, "deletionPolicy": "Archive"}});
+            writer.apply_watcher_event(&watcher::Event::Apply(serde_json::from_value(later).unwrap()));
+            context.backoff.failed(name);
+        }
+        let told: Changed<User> = futures::stream::pending().boxed();
+        let controller = users(&client, None, (known, told), Arc::clone(&context), Metrics::default());
+        timeout(PATIENCE, Box::pin(controller)).await.unwrap_err();
+        assert_eq!(["orders", "another"].map(|uid| context.backoff.failures(uid).is_none()), [true, false]);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! | `run.rs`, `controllers.rs` | the process; one controller for each kind, and what starts its reconciles |
 //! | `settings.rs`, `context.rs` | what the process is started with; what every reconcile has at hand |
 //! | `watched.rs` | resources as their watches have them, also those that cannot be read |
+//! | `waking.rs` | which of them are looked at because something else has changed |
 //! | `cluster_state.rs` | the cluster that they belong to |
 //! | `own_brokers.rs` | which brokers are that cluster's own |
 //! | `siblings.rs` | who has a name that several want |
@@ -78,6 +79,7 @@ mod topic;
 mod topic_lists;
 mod touched;
 mod user;
+mod waking;
 mod watched;
 
 #[cfg(test)]

@@ -207,7 +207,8 @@ where
     );
     let mut says = vec![(ConditionType::Reconciling, false), (ConditionType::Stalled, true)];
     if !conditions.iter().any(|condition| condition.type_ == ConditionType::Ready.as_str()) {
-        says.push((ConditionType::Ready, false));
+        // Where the next look leaves it, which would take another order for news.
+        says.insert(0, (ConditionType::Ready, false));
     }
     let mut new = conditions.clone();
     for (kind, status) in says {

@@ -89,3 +89,14 @@ async fn a_deletion_that_waits_is_no_error_is_said_once_and_leaves_the_rest_of_a
     let status = &server.object(PATH).unwrap()["status"];
     assert_eq!((&status["binding"]["name"], &status["later"]), (&json!("orders-user-billing"), &json!(true)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn that_a_user_cannot_be_read_is_said_once_however_often_it_is_looked_at() {
+    let server = with_later_user("Delete", false);
+    let context = watching(&server);
+    for _ in 0..3 {
+        let watched = serde_json::from_value(server.object(PATH).unwrap()).unwrap();
+        reconcile_watched(Arc::new(watched), Arc::clone(&context)).await.unwrap();
+    }
+    assert_eq!((server.writes_of("users/billing/status"), server.events()), (1, 1));
+}

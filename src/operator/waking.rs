@@ -1,0 +1,61 @@
+//! Which resources are looked at because something else has changed.
+
+use ferrymq_api::{MessageQueue, User};
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Resource, ResourceExt, runtime::reflector::ObjectRef};
+use serde_json::Value;
+
+use crate::{
+    context::Context,
+    names,
+    touched::Touched,
+    watched::{Resources, Watched},
+};
+
+/// Those that something happened to: they are looked at, and what they wait for may be soon.
+pub(crate) fn wake_any<K: Resource<DynamicType = ()> + Clone + 'static>(
+    all: &Resources<K>,
+    context: &Context,
+    is_concerned: impl Fn(&Watched<K>) -> bool,
+) -> Vec<ObjectRef<Watched<K>>> {
+    all.store()
+        .state_filter(is_concerned)
+        .into_iter()
+        .map(|resource| {
+            context.backoff.went_on(&resource.uid().unwrap_or_default());
+            ObjectRef::from_obj(&*resource)
+        })
+        .collect()
+}
+
+/// The same, of those that can be read.
+pub(crate) fn wake<K: Resource<DynamicType = ()> + Clone + 'static>(
+    all: &Resources<K>,
+    context: &Context,
+    is_concerned: impl Fn(&K) -> bool,
+) -> Vec<ObjectRef<Watched<K>>> {
+    wake_any(all, context, |resource| matches!(resource, Watched::Readable(it) if is_concerned(it)))
+}
+
+/// Whether a user is of this cluster. The deletion of one that cannot be read waits for it too.
+pub(crate) fn is_user_of(user: &Watched<User>, cluster: &Watched<MessageQueue>) -> bool {
+    let named = match user {
+        Watched::Readable(user) => Some(user.spec.cluster.as_str()),
+        Watched::Unreadable(user) => user.spec.get("cluster").and_then(Value::as_str),
+    };
+    named.is_some_and(|named| is_of(named, user, cluster))
+}
+
+/// Whether a resource that names this cluster means this very one.
+pub(crate) fn is_of<K: ResourceExt>(named: &str, resource: &K, cluster: &Watched<MessageQueue>) -> bool {
+    cluster.meta().name.as_deref() == Some(named) && resource.namespace() == cluster.namespace()
+}
+
+/// Whether something of a Secret is in what the clients of a user get, or that Secret is it.
+pub(crate) fn reads(user: &User, secret: &Touched<Secret>) -> bool {
+    let (name, cluster) = (secret.name_any(), &user.spec.cluster);
+    user.namespace() == secret.namespace()
+        && (user.spec.password_secret.as_ref().is_some_and(|secret| secret.name == name)
+            || names::user_secret(cluster, &user.name_any()) == name
+            || names::default_user_secret(cluster) == name)
+}
