@@ -51,7 +51,8 @@ pub(crate) fn is_of<K: ResourceExt>(named: &str, resource: &K, cluster: &Watched
     cluster.meta().name.as_deref() == Some(named) && resource.namespace() == cluster.namespace()
 }
 
-/// Whether something of a Secret is in what the clients of a user get, or that Secret is it.
+/// Whether something of a Secret is in what the clients of a user get, or that Secret is it. A watch that lists anew tells
+/// of no Secret that went meanwhile. It does list `NAME-default-user`, and so all users of that cluster are looked at.
 pub(crate) fn reads(user: &User, secret: &Touched<Secret>) -> bool {
     let (name, cluster) = (secret.name_any(), &user.spec.cluster);
     user.namespace() == secret.namespace()
