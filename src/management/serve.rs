@@ -25,6 +25,11 @@ use crate::{
     token::Token,
 };
 
+/// One address may have all places of the admin API, until others come: the operator has some fifty calls under way at one broker,
+/// and idle connections besides. No place is kept for the token: the operator's calls come together, before they can show it, and
+/// behind the proxy of a mesh the kubelet's probes may have the same address.
+const ADMIN_PLACES: MostPlaces = MostPlaces { of_one_address: MostPlaces::PROBED.all, ..MostPlaces::PROBED };
+
 /// The longest that a client may take to send the head of a request, and that a connection may be idle.
 const HEAD_LIMIT: Duration = Duration::from_secs(30);
 
@@ -55,21 +60,22 @@ pub async fn serve<P: AdminPort>(
     token: Token,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    accept(listener, tls, router(port, token), shutdown).await;
+    accept(listener, ADMIN_PLACES, tls, router(port, token), shutdown).await;
 }
 
 /// Serves the metrics of this node, without TLS, until `shutdown` is done, to whoever asks.
 pub async fn serve_metrics<M: MetricsPort>(listener: TcpListener, port: M, shutdown: impl Future<Output = ()> + Send) {
-    accept(listener, None, metrics::router(port), shutdown).await;
+    accept(listener, MostPlaces::PROBED, None, metrics::router(port), shutdown).await;
 }
 
 async fn accept(
     listener: TcpListener,
+    most: MostPlaces,
     tls: Option<Arc<Reloaded<ClusterSide>>>,
     app: Router,
     shutdown: impl Future<Output = ()> + Send,
 ) {
-    let places = Places::new(MostPlaces::PROBED);
+    let places = Places::new(most);
     let (stop, stopping) = watch::channel(());
     let mut tasks = JoinSet::new();
     let mut shutdown = pin!(shutdown);

@@ -310,6 +310,26 @@ async fn nobody_keeps_the_probes_out_by_connecting_often() {
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }
 
+#[tokio::test]
+async fn no_call_of_a_busy_operator_takes_the_place_of_another() {
+    let served = Served::start(FakeNode::serving()).await;
+    let begun = format!("GET {} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer secret\r\n", routes::NODE);
+    let mut calls = Vec::new();
+    for _ in 0..100 {
+        let mut call = TcpStream::connect(served.address).await.unwrap();
+        call.write_all(begun.as_bytes()).await.unwrap();
+        calls.push(call);
+    }
+    // Connections are accepted in their order: after this, each has been given a place.
+    assert!(served.client().ready().await.unwrap());
+    for mut call in calls {
+        call.write_all(b"connection: close\r\n\r\n").await.unwrap();
+        let mut answer = String::new();
+        timeout(PATIENCE, call.read_to_string(&mut answer)).await.unwrap().unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    }
+}
+
 #[derive(Clone)]
 struct FakeMetrics;
 

@@ -272,7 +272,8 @@ async fn control<K: Ours>(
     context: Arc<Context>,
     metrics: Metrics,
 ) {
-    // A pod that starts changes several times a second; one look sees it all.
+    // A pod that starts changes several times a second; one look sees it all. So many of each kind may call one broker at the same
+    // time: together they have to stay well below `ADMIN_PLACES` in `management/serve.rs`.
     let settings = controller::Config::default().debounce(Duration::from_millis(50)).concurrency(16);
     let reconcile = move |watched: Arc<Watched<K>>, context: Arc<Context>| {
         let (metrics, known) = (metrics.clone(), Arc::clone(&context));
