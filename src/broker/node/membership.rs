@@ -26,7 +26,8 @@ use crate::{
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// So many of the first ordinals are asked by everybody.
 pub(super) const ORDINALS_ASKED: u32 = 9;
-/// How long one of them may take to answer, once its name is looked up.
+/// How long one of them may take to answer, once its name is looked up. What it has proposed by then is committed all the same,
+/// and told at a later question.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it is looked who is at the place of a node that asks to be taken in: well within the time for which that one waits.
 /// So the lookup counts towards it: were a slow one waited for, nobody would be taken in.
@@ -361,8 +362,13 @@ impl Inner {
             return Ok(Reply::NotFormed);
         }
         let node = NodeRecord { ordinal, uuid, zone, version, run: 0, replaced: false };
-        let Answer::Node { id } = self.change(Command::AddNode(node)).await? else {
-            return Err(unavailable("another broker answers at that place"));
+        let id = match self.number_of(&node.uuid) {
+            // It has not waited for the commit, and might not for another one.
+            Some(id) => id,
+            None => match self.change(Command::AddNode(node)).await? {
+                Answer::Node { id } => id,
+                _ => return Err(unavailable("another broker answers at that place")),
+            },
         };
         let (cluster_id, peers) = self.catalogue(|catalogue| {
             let nodes = catalogue.records.nodes.iter().filter(|(_, node)| !node.replaced);
@@ -370,6 +376,15 @@ impl Inner {
             (catalogue.records.cluster_id.clone(), peers)
         })?;
         Ok(Reply::Joined { cluster_id, node: id, peers })
+    }
+
+    /// The number of a node that is in already. A copy of the catalogue that is cut off does not tell: it may be of long ago.
+    fn number_of(&self, uuid: &str) -> Option<u64> {
+        self.catalogue.get().filter(|open| open.currency.is_current())?;
+        let known = self.catalogue(|catalogue| {
+            catalogue.records.nodes.iter().find(|(_, node)| node.uuid == uuid && !node.replaced).map(|(id, _)| *id)
+        });
+        known.ok().flatten()
     }
 
     /// Why this node takes no part in its cluster, where its data is of another ordinal. The others look for it there and not here,
@@ -466,7 +481,7 @@ mod tests {
         link::{Lookup, Network},
         node::{
             Settings,
-            fixture::{catalogue_of, lead_catalogue, node, node_with, settings, until},
+            fixture::{catalogue_of, lead_catalogue, leader, node, node_with, settings, until},
         },
     };
 
@@ -497,6 +512,22 @@ mod tests {
                 assert!(names.unwrap().iter().any(|name| name == "9"));
             }
         }
+    }
+
+    /// Each commit may take longer than it waits.
+    #[tokio::test]
+    async fn a_node_that_is_in_and_asks_again_is_answered_without_a_commit_by_one_that_is_not_cut_off() {
+        let (node, ..) = leader().await;
+        let group = lead_catalogue(&node).await;
+        let asks = async |uuid: &str| match node.let_join(1, uuid.into(), None, "test".into()).await {
+            Ok(Reply::Joined { node: id, .. }) => (id, group.last_entry()),
+            other => panic!("{other:?}"),
+        };
+        let (first, cut_off) = (asks("new").await, asks("new").await);
+        assert!(cut_off.0 == first.0 && cut_off.1 > first.1, "{first:?}, {cut_off:?}");
+        node.catch_up().await.unwrap();
+        assert_eq!(asks("new").await, cut_off);
+        assert_eq!(asks("another").await.0, first.0 + 1);
     }
 
     /// A node that has its place under this number, and an empty cluster of it alone.
