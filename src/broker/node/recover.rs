@@ -57,10 +57,13 @@ pub struct Recovery {
     pub others: Vec<String>,
 }
 
+/// Who votes in the catalogue; while that is being changed, those before and those after.
+type Sides = Vec<Vec<NodeId>>;
+
 /// Who is where a node was.
 enum Found {
-    /// That node, and the last entry of its catalogue's log: term and index.
-    Itself((u64, u64)),
+    /// That node, the last entry of its catalogue's log (term and index), and who votes by that log.
+    Itself((u64, u64), Sides),
     /// Another one of the cluster, with data, and the last entry of its catalogue's log: it came later, or was there before.
     Stranger((u64, u64)),
     /// One that has more of the catalogue than this node, and was removed by that: the cluster cannot go on with it.
@@ -111,7 +114,7 @@ impl Found {
     fn by(itself: io::Result<Option<Reply>>, anybody: io::Result<Option<Reply>>) -> Self {
         match (itself, anybody) {
             (Ok(Some(reply)), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Self::Opening,
-            (Ok(Some(Reply::Shard { last, .. })), _) => Self::Itself(last),
+            (Ok(Some(Reply::Shard { last, sides, .. })), _) => Self::Itself(last, sides),
             (_, Ok(Some(Reply::Shard { last: (0, 0), .. }))) => Self::Empty,
             (Err(error), Ok(Some(Reply::Shard { last, .. }))) if link::is_another_node(&error) => Self::Stranger(last),
             (_, Ok(Some(_))) => Self::Unsure,
@@ -125,6 +128,29 @@ impl Found {
 /// Whether a node says that it has a catalogue which is not open: it names no last entry then, as one does that is empty.
 fn is_opening(reply: &Reply) -> bool {
     Remains::told_in(reply).is_some_and(|remains| remains.is_closed())
+}
+
+/// Whether one of these nodes gets the votes that it needs, by the last entry and the voters of each. Nobody votes for one that has
+/// less.
+fn can_elect(there: &BTreeMap<NodeId, ((u64, u64), Sides)>) -> bool {
+    there.iter().any(|(node, (last, sides))| {
+        let is_for = |voter: &NodeId| there.get(voter).is_some_and(|(has, _)| has <= last);
+        sides.iter().any(|side| side.contains(node))
+            && sides.iter().all(|side| is_majority(side.iter().filter(|voter| is_for(voter)).count(), side.len()))
+    })
+}
+
+/// The ordinal of the node that has most of the catalogue, where that is more than up to this entry.
+fn furthest_beyond(own_last: (u64, u64), others: &[(NodeId, u32, Found)]) -> Option<u32> {
+    let ahead = others.iter().filter_map(|(_, ordinal, found)| match found {
+        Found::Itself(last, _) if *last > own_last => Some((*last, *ordinal)),
+        _ => None,
+    });
+    ahead.max().map(|(_, ordinal)| ordinal)
+}
+
+fn has_more_at(ordinal: u32) -> String {
+    format!("broker {ordinal} has more than this one; ask that one")
 }
 
 /// What becomes of a node that was removed, and has more of the catalogue. One whose place another took was never emptied.
@@ -203,7 +229,7 @@ impl Inner {
         let own_last = group.last_entry();
         let others = others.map(|(node, ordinal)| async move {
             let found = self.look_for(*node, *ordinal).await;
-            let has_more = matches!(found, Found::Itself(last) | Found::Stranger(last) if last > own_last);
+            let has_more = matches!(found, Found::Itself(last, _) | Found::Stranger(last) if last > own_last);
             let is_removed = has_more && self.is_removed_at(*ordinal).await;
             (*node, *ordinal, if is_removed { Found::Removed } else { found })
         });
@@ -213,9 +239,17 @@ impl Inner {
         if became.is_some() {
             return refused("the cluster went on by another broker already; this one comes in again by itself".into());
         }
-        let there = others.iter().filter(|(_, _, found)| matches!(found, Found::Itself(_))).map(|(node, ..)| *node);
+        let there = others.iter().filter(|(_, _, found)| matches!(found, Found::Itself(..))).map(|(node, ..)| *node);
         let left: BTreeSet<NodeId> = there.chain([own]).collect();
-        if group.view().sides.iter().all(|side| is_majority(side.intersection(&left).count(), side.len())) {
+        let sides = group.view().sides;
+        if sides.iter().all(|side| is_majority(side.intersection(&left).count(), side.len())) {
+            // These may be the voters of before. Then it is for the one that knows those of now to say whether enough are left.
+            let sides: Sides = sides.into_iter().map(|side| side.into_iter().collect()).collect();
+            if let Some(ordinal) = furthest_beyond(own_last, &others)
+                && !self.may_elect(Found::Itself(own_last, sides), others, added).await
+            {
+                return refused(has_more_at(ordinal));
+            }
             return Err(PlacementRefusal::Unavailable(
                 "enough brokers of this cluster are there to go on by themselves: wait until they have found each other. For \
                  single shards that lost most of their volumes there is `ferrymq ctl give-up`"
@@ -233,9 +267,7 @@ impl Inner {
         }
         for (_, ordinal, found) in others {
             told.push(match found {
-                Found::Itself(last) if last > own_last => {
-                    return refused(format!("broker {ordinal} has more than this one; ask that one"));
-                }
+                Found::Itself(last, _) if last > own_last => return refused(has_more_at(ordinal)),
                 Found::Stranger(last) if last > own_last => {
                     return refused(format!(
                         "broker {ordinal} came in since this one was there last, and may have more; ask that one"
@@ -262,7 +294,7 @@ impl Inner {
                         "broker {ordinal} has {ANOTHER_VOLUME}, which may have all its data; give each broker its own volume"
                     ));
                 }
-                Found::Itself(_) => format!("broker {ordinal} has its data, and goes on with it"),
+                Found::Itself(..) => format!("broker {ordinal} has its data, and goes on with it"),
                 Found::Stranger(_) => format!(
                     "broker {ordinal} has another volume than it had last, with no more of the catalogue than this one has: \
                      its data is set aside, and it comes in as a new one"
@@ -276,6 +308,41 @@ impl Inner {
             });
         }
         Ok((left, told))
+    }
+
+    /// Whether this node and the others may elect a leader of the catalogue; also where one has not said what it has. Voters that
+    /// this one has not heard of are looked for at the places of `newcomers`, and of those that another node has taken.
+    async fn may_elect(&self, own: Found, mut answers: Vec<(NodeId, u32, Found)>, mut newcomers: Vec<u32>) -> bool {
+        newcomers.extend(answers.iter().filter(|it| matches!(it.2, Found::Stranger(_))).map(|it| it.1));
+        answers.push((self.id(), self.settings.ordinal, own));
+        let mut looked_for: BTreeSet<NodeId> = answers.iter().map(|it| it.0).collect();
+        let mut there = BTreeMap::new();
+        // Who is found may name further voters. Each is looked for once.
+        while !answers.is_empty() {
+            let mut voters: Vec<NodeId> = Vec::new();
+            for (node, _, found) in answers {
+                match found {
+                    Found::Itself(last, sides) => {
+                        voters.extend(sides.iter().flatten());
+                        there.insert(node, (last, sides));
+                    }
+                    Found::Opening | Found::Unsure => return true,
+                    _ => {}
+                }
+            }
+            if can_elect(&there) {
+                return true;
+            }
+            voters.retain(|voter| looked_for.insert(*voter));
+            let mut asked = Vec::new();
+            for voter in voters {
+                for &ordinal in &newcomers {
+                    asked.push(async move { (voter, ordinal, self.look_for(voter, ordinal).await) });
+                }
+            }
+            answers = join_all(asked).await;
+        }
+        false
     }
 
     /// The ordinals that none of these nodes has, and at which one answers that may have more of the catalogue than up to this entry.

@@ -1,3 +1,4 @@
+use bytes::Bytes;
 use ferrymq_testkit::SimulatedDisk;
 use tokio::net::TcpListener;
 
@@ -5,6 +6,7 @@ use super::*;
 use crate::{
     catalogue::NodeRecord,
     identity::Membership,
+    link::Receive,
     node::{
         Settings,
         fixture::{self, node_with, settings},
@@ -99,6 +101,63 @@ async fn a_node_that_is_behind_passes_over_one_that_has_more_only_where_that_was
     let (left, told) = behind.who_is_left(&nodes, &group).await.unwrap();
     assert_eq!(left, BTreeSet::from([2]));
     assert!(told.contains(&passed_over(0)) && told.contains(&passed_over(2)), "{told:?}");
+}
+
+/// A node that says of its catalogue, whatever it is asked: the last entry, and the voters.
+struct Has(NodeId, (u64, u64), Vec<NodeId>);
+
+impl Receive for Has {
+    fn greet(&self, _: &Hello) -> Result<Hello, String> {
+        Ok(Hello { node: self.0, ..Hello::default() })
+    }
+
+    async fn raft(&self, _: u32, _: Bytes) -> Result<Bytes, String> {
+        Ok(Bytes::new())
+    }
+
+    async fn call(&self, _: &Hello, _: Bytes) -> Result<Bytes, String> {
+        Ok(encode(&Reply::Shard { there: true, stuck: false, last: self.1, sides: vec![self.2.clone()], had: (0, 0) }))
+    }
+
+    fn tell(&self, _: &Hello, _: Bytes) {}
+
+    fn reachable(&self, _: u64, _: bool) {}
+
+    fn connected(&self, _: u64, _: bool) {}
+}
+
+#[tokio::test]
+async fn a_node_that_missed_new_voters_says_to_wait_only_where_those_that_are_there_can_elect_one() {
+    // Ports are the ordinals.
+    let settings = Settings { peer_address: "127.0.0.1:{ordinal}".into(), ..settings(&SimulatedDisk::new(1)) };
+    let node = node_with(settings).await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    let group = fixture::catalogue_of(&node).await;
+    group.initialize(BTreeSet::from([1, 2, 3])).await.unwrap();
+    fixture::until(|| !group.view().sides.is_empty()).await;
+    let ahead = |number: NodeId, voters: NodeId| Has(number, (9, 9), (1..=voters).collect());
+    let as_this_one = Has(3, group.last_entry(), vec![1, 2, 3]);
+    // Who is at the places of nodes 2 and 3.
+    for (case, there, waits) in [
+        ("two of three", vec![ahead(2, 3)], true),
+        ("two of five", vec![ahead(2, 5)], false),
+        ("three of five, of which one is new to it", vec![ahead(2, 5), ahead(4, 5)], true),
+        ("two of five, and one without a vote", vec![ahead(2, 5), ahead(6, 5)], false),
+        ("three of seven", vec![ahead(2, 7), ahead(4, 7)], false),
+        ("two of three need no vote of the one that has more", vec![ahead(2, 7), as_this_one], true),
+    ] {
+        let mut nodes = BTreeMap::from([(1, 0), (3, 1)]);
+        for (number, has) in (2..).zip(there) {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            nodes.insert(number, u32::from(listener.local_addr().unwrap().port()));
+            node.spawn(link::listen(listener, Arc::new(has)));
+        }
+        match node.who_is_left(&nodes, &group).await {
+            Err(PlacementRefusal::Unavailable(why)) if waits => assert!(why.starts_with("enough"), "{case}: {why}"),
+            Err(PlacementRefusal::Refused(why)) if !waits => assert_eq!(why, has_more_at(nodes[&2]), "{case}"),
+            told => panic!("{case}: {told:?}"),
+        }
+    }
 }
 
 #[test]
