@@ -160,6 +160,11 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
         }
         started = start => started?,
     };
+    running.when_it_hangs(|reason| {
+        eprintln!("ferrymq: cannot go on: {reason}");
+        // To return would be to wait for the threads that the disk holds. All that was confirmed is synced.
+        std::process::exit(1)
+    });
     tokio::select! {
         () = stop => {
             running.stop().await;
@@ -167,11 +172,6 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
         }
         // Nothing can be promised any more: the next start reads what is on the disk.
         reason = running.failed() => Err(anyhow!("cannot go on: {reason}")),
-        reason = running.hangs() => {
-            eprintln!("ferrymq: cannot go on: {reason}");
-            // To return would be to wait for the threads that the disk holds. All that was confirmed is synced.
-            std::process::exit(1)
-        }
         never = purge(&running) => match never {},
     }
 }

@@ -11,10 +11,25 @@ const LOOKS_AT_A_CALL: u32 = 30;
 /// For so many the next segment may be waited for, which is as much as eight of the largest writes.
 const LOOKS_AT_A_SEGMENT: u32 = 8 * LOOKS_AT_A_CALL;
 
+/// Tells `end` why, once the disk hangs. That is a task of its own: who closes the journal waits for the disk, and does nothing
+/// else meanwhile.
+pub(crate) fn watch_disk(
+    present: impl Fn() -> Option<DiskWait> + Send + 'static,
+    end: impl FnOnce(String) + Send + 'static,
+) {
+    tokio::spawn(async move {
+        let seconds = until_it_hangs(present).await;
+        end(format!(
+            "the disk hangs: a write or a sync of the journal has not ended in {seconds} s. This broker ends, so that it holds up \
+             no others; look at its volume, and at the kernel's log on its machine"
+        ));
+    });
+}
+
 /// Returns once one wait for the disk has lasted too long, with the seconds for which it was seen.
 ///
 /// Looks are counted, and not the time: a process that was itself stopped, or whose machine was, has missed them.
-pub(crate) async fn until_it_hangs(present: impl Fn() -> Option<DiskWait>) -> u32 {
+async fn until_it_hangs(present: impl Fn() -> Option<DiskWait>) -> u32 {
     let (mut before, mut looks) = (None, 0);
     loop {
         tokio::time::sleep(LOOK).await;
@@ -45,6 +60,14 @@ mod tests {
             assert_eq!(timeout(HOUR, until_it_hangs(|| Some(wait))).await.unwrap(), seconds);
             assert_eq!(began.elapsed().as_secs(), u64::from(seconds) + 1);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_disk_is_watched_whatever_is_done_meanwhile() {
+        let (tell, mut told) = tokio::sync::oneshot::channel();
+        watch_disk(|| Some(DiskWait::Call(1)), move |why| tell.send(why).unwrap());
+        tokio::time::sleep(HOUR).await;
+        assert!(told.try_recv().unwrap().contains("has not ended in 30 s"));
     }
 
     #[tokio::test(start_paused = true)]

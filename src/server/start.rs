@@ -22,7 +22,7 @@ use crate::{
     certificates::Certificates,
     descriptors::Descriptors,
     disk,
-    hanging::until_it_hangs,
+    hanging::watch_disk,
     links::{SecureListener, SecureNetwork},
     listeners::{self, Clients, ListenerCounts, Secured},
     memory,
@@ -277,14 +277,11 @@ impl Running {
         }
     }
 
-    /// Waits until the broker's disk hangs, and says so. The process must end then without stopping or dropping the broker, or
-    /// its runtime: each of these waits for that disk.
-    pub async fn hangs(&self) -> String {
-        let seconds = until_it_hangs(|| self.node.disk_wait()).await;
-        format!(
-            "the disk hangs: a write or a sync of the journal has not ended in {seconds} s. This broker ends, so that it holds up \
-             no others; look at its volume, and at the kernel's log on its machine"
-        )
+    /// Tells `end` why, once the broker's disk hangs; also while the broker stops, and as long as the runtime runs. The process must
+    /// end then without stopping or dropping the broker, or its runtime: each of these waits for that disk.
+    pub fn when_it_hangs(&self, end: impl FnOnce(String) + Send + 'static) {
+        let node = self.node.clone();
+        watch_disk(move || node.disk_wait(), end);
     }
 
     /// Hands over, lets clients go, and stops.
