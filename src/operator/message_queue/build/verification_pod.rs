@@ -25,6 +25,9 @@ use crate::names::{self, ARCHIVE, VERIFY_ANNOTATION};
 const LIMIT_SECONDS: i64 = 6 * 3600;
 const SCRATCH_VOLUME: &str = "scratch";
 const SCRATCH: &str = "/scratch";
+/// How the labels and annotations begin by which a pod gets its identity in a cloud: Azure's workload identity, the pod
+/// identity before that, and kube2iam or kiam.
+const OF_IDENTITY: [&str; 3] = ["azure.workload.identity/", "aadpodidbinding", "iam.amazonaws.com/"];
 
 /// The pod; none where the cluster is not archived.
 pub(crate) fn verification_pod(
@@ -55,18 +58,23 @@ pub(crate) fn verification_pod(
         volume_mounts: Some(mounts),
         ..Container::default()
     };
-    let request = backup.annotations().get(VERIFY_ANNOTATION);
+    let mut labels = of_identity(&ours.labels);
+    // None by which it could be taken for a broker.
+    labels.extend([
+        ("app.kubernetes.io/name".to_owned(), "ferrymq-verification".to_owned()),
+        ("app.kubernetes.io/instance".to_owned(), cluster.name.clone()),
+        ("app.kubernetes.io/managed-by".to_owned(), "ferrymq-operator".to_owned()),
+    ]);
+    let mut annotations = of_identity(&ours.annotations);
+    if let Some(request) = backup.annotations().get(VERIFY_ANNOTATION) {
+        annotations.insert(VERIFY_ANNOTATION.to_owned(), request.clone());
+    }
     Some(Pod {
         metadata: ObjectMeta {
             name: Some(names::verification_pod(&backup.name_any())),
             namespace: Some(cluster.namespace.clone()),
-            // None by which it could be taken for a broker.
-            labels: Some(BTreeMap::from([
-                ("app.kubernetes.io/name".to_owned(), "ferrymq-verification".to_owned()),
-                ("app.kubernetes.io/instance".to_owned(), cluster.name.clone()),
-                ("app.kubernetes.io/managed-by".to_owned(), "ferrymq-operator".to_owned()),
-            ])),
-            annotations: request.map(|request| BTreeMap::from([(VERIFY_ANNOTATION.to_owned(), request.clone())])),
+            labels: Some(labels),
+            annotations: Some(annotations).filter(|annotations| !annotations.is_empty()),
             owner_references: backup.controller_owner_ref(&()).map(|owner| vec![owner]),
             ..ObjectMeta::default()
         },
@@ -87,6 +95,15 @@ pub(crate) fn verification_pod(
         }),
         ..Pod::default()
     })
+}
+
+/// Those of the brokers' labels or annotations that give them their identity, and no others. By another label a Service or a
+/// budget of the user's could count this pod as a broker, or an anti-affinity keep a broker off its machine; another annotation
+/// may name a container or a volume that it does not have.
+fn of_identity(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut kept = all.clone();
+    kept.retain(|key, _| OF_IDENTITY.into_iter().any(|start| key.starts_with(start)));
+    kept
 }
 
 /// Only the machines that brokers may be on; which pods these want beside them is nothing to this one.
@@ -188,6 +205,20 @@ mod tests {
         let cluster = cluster("{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: backups}}}}");
         let pod = verification_pod(&cluster, &backup, "ferrymq:1", None).unwrap();
         assert_eq!(pod.metadata.annotations, backup.metadata.annotations);
+    }
+
+    #[test]
+    fn the_pod_has_the_identity_of_the_brokers_and_nothing_else_that_they_are_known_by() {
+        let cluster = cluster(
+            "{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: backups}}}, podTemplate: {\
+             labels: {azure.workload.identity/use: 'true', team: shop}, \
+             annotations: {iam.amazonaws.com/role: archivist, linkerd.io/inject: enabled}}}",
+        );
+        let pod = verification_pod(&cluster, &backup(), "ferrymq:1", None).unwrap();
+        let labels = pod.labels();
+        assert_eq!(labels.get("azure.workload.identity/use").map(String::as_str), Some("true"));
+        assert!(!labels.contains_key("team") && !labels.contains_key(names::CLUSTER_LABEL), "{labels:?}");
+        assert_eq!(pod.annotations().keys().collect::<Vec<_>>(), ["iam.amazonaws.com/role"]);
     }
 
     #[test]
