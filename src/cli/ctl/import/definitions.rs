@@ -45,10 +45,10 @@ pub(super) struct Queue {
     pub(super) exclusive: bool,
     #[serde(default)]
     pub(super) arguments: Map<String, Value>,
-    /// Messages, some seconds ago; those of a queue that was just made are not known.
+    /// Messages, some seconds ago; not known of a queue that was just made or is down, nor where statistics are turned off.
     #[serde(default)]
-    pub(super) messages: u64,
-    /// Bytes of their bodies, likewise.
+    pub(super) messages: Option<u64>,
+    /// Bytes of their bodies; 0 where that is not known.
     #[serde(default)]
     pub(super) message_bytes: u64,
     /// How often a quorum queue hands out a message before it drops it; a text where there is no limit.

@@ -133,7 +133,11 @@ fn leave_unlisted(definitions: &Definitions, plan: &mut Plan) {
 
 fn plan_queue(queue: &Queue, plan: &mut Plan) {
     let name = &queue.name;
-    let stays = |count: u64| if count > 0 { format!("; its {count} messages stay in RabbitMQ") } else { String::new() };
+    let messages = match queue.messages {
+        Some(count) => format!("its {count} messages"),
+        None => "its messages (number not known)".to_owned(),
+    };
+    let stays = if queue.messages == Some(0) { String::new() } else { format!("; {messages} stay in RabbitMQ") };
     if queue.exclusive {
         return plan.leave(
             "queue",
@@ -142,21 +146,17 @@ fn plan_queue(queue: &Queue, plan: &mut Plan) {
         );
     }
     if name.starts_with("amq.") {
-        return plan.leave(
-            "queue",
-            name,
-            format!("named by RabbitMQ; its program declares another{}", stays(queue.messages)),
-        );
+        return plan.leave("queue", name, format!("named by RabbitMQ; its program declares another{stays}"));
     }
     if queue.auto_delete {
-        let why = format!("deleted with its last consumer; its program declares it anew{}", stays(queue.messages));
+        let why = format!("deleted with its last consumer; its program declares it anew{stays}");
         return plan.leave("queue", name, why);
     }
     let stream = match queue.kind.as_str() {
         "classic" | "quorum" => false,
         "stream" => true,
         other => {
-            let why = format!("of the type '{other}', which FerryMQ does not have{}", stays(queue.messages));
+            let why = format!("of the type '{other}', which FerryMQ does not have{stays}");
             return plan.leave("queue", name, why);
         }
     };
@@ -170,7 +170,7 @@ fn plan_queue(queue: &Queue, plan: &mut Plan) {
         }
     }
     if stream {
-        plan.leave("messages", name, format!("a stream is made without its {} messages", queue.messages));
+        plan.leave("messages", name, format!("a stream is made without {messages}"));
     }
     plan.queues.push(NewQueue {
         name: name.clone(),
@@ -178,7 +178,7 @@ fn plan_queue(queue: &Queue, plan: &mut Plan) {
         arguments,
         has_messages: !stream,
         is_quorum: queue.kind == "quorum",
-        mean_bytes: queue.message_bytes.checked_div(queue.messages).unwrap_or(0),
+        mean_bytes: queue.message_bytes.checked_div(queue.messages.unwrap_or(0)).unwrap_or(0),
         delivery_limit: queue.lowest_delivery_limit(),
     });
 }
@@ -308,6 +308,19 @@ mod tests {
         let plan = queue(r#","type":"stream","arguments":{"x-queue-type":"stream","x-max-age":"7D"}"#);
         assert!(!plan.queues[0].has_messages && plan.queues[0].arguments.len() == 2);
         assert_eq!(why(&plan), ["a stream is made without its 7 messages"]);
+    }
+
+    #[test]
+    fn messages_that_rabbitmq_does_not_count_are_not_taken_for_none() {
+        let queues = r#"[
+            {"name":"empty","durable":true,"auto_delete":true,"messages":0},
+            {"name":"uncounted","durable":true,"auto_delete":true},
+            {"name":"log","type":"stream","durable":true,"auto_delete":false}]"#;
+        let plan = plan(&definitions("[]", queues, "[]"), &[]);
+        let told = why(&plan);
+        assert!(told[0].ends_with("declares it anew"), "{told:?}");
+        assert!(told[1].ends_with("; its messages (number not known) stay in RabbitMQ"), "{told:?}");
+        assert_eq!(told[2], "a stream is made without its messages (number not known)");
     }
 
     #[test]
