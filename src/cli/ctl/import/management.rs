@@ -26,7 +26,7 @@ use crate::told::told;
 const CALL: Duration = Duration::from_secs(60);
 /// The most bytes of an answer that are read.
 const MOST_BYTES: usize = 256 << 20;
-/// Exchanges or queues that are asked for at once, the most that RabbitMQ gives.
+/// Queues that are asked for at once, the most that RabbitMQ gives.
 const PAGE: usize = 500;
 
 /// One part of a list.
@@ -111,7 +111,8 @@ impl Management {
     pub(super) async fn definitions(&self, virtual_host: &str) -> Result<Definitions, ImportError> {
         let name = escaped(virtual_host);
         Ok(Definitions {
-            exchanges: self.list::<Exchange>(&format!("/api/exchanges/{name}")).await?,
+            // Not in pages: nothing would show one that slips to a page that was read, as its binding does of a queue.
+            exchanges: self.get::<Vec<Exchange>>(&format!("/api/exchanges/{name}?disable_stats=true")).await?,
             queues: self.list::<Queue>(&format!("/api/queues/{name}")).await?,
             bindings: self.get::<Vec<Binding>>(&format!("/api/bindings/{name}")).await?,
             policies: self.seen::<Policy>(&format!("/api/policies/{name}")).await?,

@@ -302,28 +302,40 @@ mod tests {
         assert_eq!(why(2, Some(0), true), Some(FILLED));
     }
 
-    /// A management API that has this `list` of queues, which have slipped away for whoever reads in pages.
-    async fn answer_with_slipping_pages(listener: TcpListener, list: String) {
+    /// A management API that has nothing but this `list` at `path`, which has slipped away for whoever reads in pages.
+    async fn answer_with_slipping_pages(listener: TcpListener, path: &'static str, list: String) {
         loop {
             let mut socket = BufReader::new(listener.accept().await.unwrap().0);
             let mut request = String::new();
             while !request.ends_with("\r\n\r\n") {
                 assert_ne!(socket.read_line(&mut request).await.unwrap(), 0);
             }
-            let body = if request.contains("page=") { r#"{"items":[],"page_count":1}"# } else { list.as_str() };
+            let whole = if request.contains(path) { list.as_str() } else { "[]" };
+            let body = if request.contains("page=") { r#"{"items":[],"page_count":1}"# } else { whole };
             let answer =
                 format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
             socket.write_all(answer.as_bytes()).await.unwrap();
         }
     }
 
-    async fn listing(list: &str) -> Totals {
+    async fn management(path: &'static str, list: &str) -> Management {
         ferrymq_tls::install();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let base = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(answer_with_slipping_pages(listener, list.to_owned()));
+        tokio::spawn(answer_with_slipping_pages(listener, path, list.to_owned()));
         let from = Endpoint::new(Side::RabbitMq, &"amqp://mover:secret@rabbit".parse().unwrap(), None).unwrap();
-        Totals::new(Management::new(&base, &from, None).unwrap(), "/")
+        Management::new(&base, &from, None).unwrap()
+    }
+
+    async fn listing(list: &str) -> Totals {
+        Totals::new(management("/api/queues/", list).await, "/")
+    }
+
+    #[tokio::test]
+    async fn an_exchange_does_not_slip_between_two_pages() {
+        let list = r#"[{"name":"orders","type":"topic","durable":true,"auto_delete":false,"internal":false}]"#;
+        let definitions = management("/api/exchanges/", list).await.definitions("/").await.unwrap();
+        assert_eq!(definitions.exchanges.len(), 1);
     }
 
     #[tokio::test]
