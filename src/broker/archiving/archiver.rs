@@ -26,6 +26,7 @@ use super::{
     gap::note_during,
     place::{PART_BYTES, Place, last_time, unless_damaged},
     prune::clear_away,
+    prunes::Prunes,
 };
 
 /// The most parts of a group's log that are written before others have their turn.
@@ -56,6 +57,7 @@ pub(crate) struct Archiver {
     progress: AtomicU64,
     /// Held by who makes a backup; by nobody else while it is looked at what the backups need, and the rest goes.
     pub(crate) needs: RwLock<()>,
+    pub(crate) prunes: Prunes,
     pub(super) astray: AstrayShards,
     /// What was counted.
     figures: Mutex<ArchiveFigures>,
@@ -78,6 +80,7 @@ impl Archiver {
             renewals: Semaphore::new(1),
             progress: AtomicU64::new(0),
             needs: RwLock::default(),
+            prunes: Prunes::default(),
             astray: AstrayShards::default(),
             figures: Mutex::default(),
             changes: watch::channel(0).0,

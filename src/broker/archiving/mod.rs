@@ -21,6 +21,7 @@
 //! | `noted.rs` | how far each group's log was archived, noted for the next start |
 //! | `figures.rs` | [`ArchiveFigures`]: how it is with the archive |
 //! | `prune.rs` | what no backup needs goes |
+//! | `prunes.rs` | one prune at a time, and one more for the backups that are removed meanwhile |
 //! | `reading.rs` | a read, tried again where the archive is away for a moment |
 //! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
@@ -48,6 +49,7 @@ mod job;
 pub(crate) mod noted;
 mod place;
 mod prune;
+mod prunes;
 mod reading;
 mod replay;
 mod source;

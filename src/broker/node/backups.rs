@@ -172,11 +172,17 @@ impl Inner {
         self.backups().remove(name);
         // While nobody knows the time, nothing is old.
         let now = self.time().unwrap_or(0);
-        self.spawn(async move {
-            if let Err(error) = prune(&archive, &archiver.needs, now).await {
+        let pruner = archiver.clone();
+        let pruning = async move {
+            // Its turn may come hours later, when there are other credentials.
+            let archive = pruner.archive().await.unwrap_or(archive);
+            if let Err(error) = prune(&archive, &pruner.needs, now).await {
                 tracing::warn!(error = &error as &dyn std::error::Error, "what no backup needs was not removed");
             }
-        });
+        };
+        if let Some(pruning) = archiver.prunes.in_turn(pruning) {
+            self.spawn(pruning);
+        }
         Ok(())
     }
 
@@ -431,10 +437,7 @@ mod tests {
         },
     };
 
-    /// The cut may not be archived then; and to ask again does not help, as a leader remembers its answer.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_backup_is_given_up_that_gets_an_end_before_its_cut() {
-        let directory = tempfile::TempDir::new().unwrap();
+    async fn node_that_archives_to(directory: &tempfile::TempDir) -> Arc<Inner> {
         let place = Place::Directory { path: directory.path().to_owned() };
         let archive = Archive::new(Destination::open(place).unwrap(), "orders", None);
         let archiving = Some(Archiving {
@@ -445,6 +448,30 @@ mod tests {
         });
         let node = node_with(Settings { archiving, ..settings(&SimulatedDisk::new(1)) }).await;
         node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        node
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn many_removals_leave_one_prune_under_way_and_one_that_waits() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let node = node_that_archives_to(&directory).await;
+        let archiver = node.archiver.clone().unwrap();
+        // There is a shard, and no prune gets past it.
+        archiver.archive().await.unwrap().note_going(7, &Base::id(5, 1)).await.unwrap();
+        let _being_made = archiver.needs.read().await;
+        let before = Arc::strong_count(&archiver);
+        for day in 0..83 {
+            node.remove_backup(&format!("daily-{day}"), None).await.unwrap();
+        }
+        let prunes = Arc::strong_count(&archiver) - before;
+        assert!((1..=2).contains(&prunes), "{prunes} have the archiver");
+    }
+
+    /// The cut may not be archived then; and to ask again does not help, as a leader remembers its answer.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_backup_is_given_up_that_gets_an_end_before_its_cut() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let node = node_that_archives_to(&directory).await;
         catalogue_of(&node).await;
         let (group, archiver) = (lead_catalogue(&node).await, node.archiver.clone().unwrap());
         let archives = async {

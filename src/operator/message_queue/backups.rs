@@ -37,7 +37,7 @@ const WAITS_FOR_EACH: Duration = Duration::from_secs(24 * 3600);
 const BEHIND: Duration = Duration::from_secs(60);
 /// How many of the schedule's backups that were given up stay, however old: they say what went wrong.
 const FAILED_KEPT: usize = 3;
-/// How many of the others go at a time: a broker prunes the archive for each.
+/// How many of the others go at a time: a broker of an earlier build prunes the archive for each.
 const FAILED_AT_A_TIME: usize = 16;
 
 /// Makes the backup that is due, and deletes those that are not to be kept.

@@ -1,0 +1,58 @@
+//! A node prunes once at a time, however many backups are removed.
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+/// The prune that is under way, and the one that follows it.
+#[derive(Default)]
+pub(crate) struct Prunes {
+    /// Held by the one that is under way, which may take hours.
+    turn: Arc<Mutex<()>>,
+    /// Held by the one that has not begun.
+    next: Arc<Mutex<()>>,
+}
+
+impl Prunes {
+    /// A prune that waits for its turn. None where one waits already: that has looked at nothing yet, so it also removes what only
+    /// the backups needed that are gone by now.
+    pub(crate) fn in_turn<F: Future<Output = ()>>(&self, prune: F) -> Option<impl Future<Output = ()> + use<F>> {
+        let next = self.next.clone().try_lock_owned().ok()?;
+        let turn = self.turn.clone();
+        Some(async move {
+            let _turn = turn.lock_owned().await;
+            // Before it begins: a backup that it finds may be removed right after.
+            drop(next);
+            prune.await;
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, pin::pin, time::Duration};
+
+    use futures::poll;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn removals_during_a_prune_are_followed_by_one_more() {
+        let (prunes, begun) = (Prunes::default(), &Cell::new(0));
+        let prune = move || async move {
+            begun.set(begun.get() + 1);
+            sleep(Duration::from_secs(3600)).await;
+        };
+        let mut first = pin!(prunes.in_turn(prune()).unwrap());
+        assert!(poll!(&mut first).is_pending());
+        let mut second = pin!(prunes.in_turn(prune()).unwrap());
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(begun.get(), 1);
+        assert!(prunes.in_turn(prune()).is_none(), "the second has not begun");
+        first.await;
+        assert!(poll!(&mut second).is_pending());
+        assert_eq!(begun.get(), 2);
+        assert!(prunes.in_turn(prune()).is_some(), "the second may have found that backup");
+    }
+}
