@@ -2,7 +2,11 @@
 
 mod gaps;
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeSet, BinaryHeap},
+    ops::Range,
+    pin::pin,
+};
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -115,21 +119,47 @@ impl Archive {
     /// [`ArchiveError`]; an object there whose name is not one of a part is [`Problem::Foreign`], as it may be one that was
     /// renamed; but for what no list of a [`Destination`] has.
     pub async fn log_from(&self, group: u32, index: u64) -> Result<Vec<u64>, ArchiveError> {
-        let folder = self.folder_of_log(group);
-        let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));
-        let names = match &after {
-            Some(after) => self.destination.list_after(&folder, after)?.left_stream(),
-            None => self.destination.list(&folder)?.right_stream(),
-        };
-        let first_of = |name: String| {
-            let number = name.strip_prefix(&folder).and_then(|rest| rest.strip_prefix('/')?.parse::<u64>().ok());
-            number.ok_or(ObjectError { name, problem: Problem::Foreign })
-        };
-        // Each name goes as soon as it is read: a shard in which something happens every second has millions in a month.
-        let firsts = names.map(|name| Ok::<_, ArchiveError>(first_of(name?)?));
-        let mut firsts: Vec<u64> = firsts.try_collect().await?;
+        let mut firsts = Vec::new();
+        self.list_log(group, index, |first| firsts.push(first)).await?;
         firsts.sort_unstable();
         Ok(firsts)
+    }
+
+    /// The first indexes of the oldest parts of a shard's log that begin within these, in order. No more than `most` are given,
+    /// or kept in memory; all are listed, as a list has no order.
+    ///
+    /// # Errors
+    ///
+    /// As of [`Archive::log_from`].
+    pub async fn oldest_log(&self, group: u32, within: Range<u64>, most: usize) -> Result<Vec<u64>, ArchiveError> {
+        let mut oldest = BinaryHeap::new();
+        let keep = |first: u64| {
+            if within.contains(&first) {
+                oldest.push(first);
+            }
+            if oldest.len() > most {
+                oldest.pop();
+            }
+        };
+        self.list_log(group, within.start, keep).await?;
+        Ok(oldest.into_sorted_vec())
+    }
+
+    /// Gives `take` the first index of each part that begins with this index or behind it, in no order.
+    async fn list_log(&self, group: u32, index: u64, mut take: impl FnMut(u64)) -> Result<(), ArchiveError> {
+        let folder = self.folder_of_log(group);
+        let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));
+        let mut names = pin!(match &after {
+            Some(after) => self.destination.list_after(&folder, after)?.left_stream(),
+            None => self.destination.list(&folder)?.right_stream(),
+        });
+        // Each name goes as soon as it is read: a shard in which something happens every second has millions in a month.
+        while let Some(name) = names.next().await {
+            let name = name?;
+            let number = name.strip_prefix(&folder).and_then(|rest| rest.strip_prefix('/')?.parse::<u64>().ok());
+            take(number.ok_or(ObjectError { name, problem: Problem::Foreign })?);
+        }
+        Ok(())
     }
 
     /// The part of a shard's log that begins with this index.

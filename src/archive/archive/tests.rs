@@ -40,6 +40,17 @@ async fn parts_are_written_once_and_found_in_order() {
 }
 
 #[tokio::test]
+async fn no_more_of_the_oldest_parts_are_given_than_were_asked_for() {
+    let directory = TempDir::new().unwrap();
+    let archive = archive_in(directory.path(), None);
+    for first in [11, 0, 101, 6, 16] {
+        archive.put_log(part(3, first, 5)).await.unwrap();
+    }
+    assert_eq!(archive.oldest_log(3, 0..101, 2).await.unwrap(), [0, 6]);
+    assert_eq!(archive.oldest_log(3, 6..101, 9).await.unwrap(), [6, 11, 16]);
+}
+
+#[tokio::test]
 async fn one_flipped_bit_is_found_and_the_object_named() {
     let directory = TempDir::new().unwrap();
     let key = Key::new(b"a key of more than 16 bytes").unwrap();
