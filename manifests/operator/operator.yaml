@@ -2144,7 +2144,7 @@ spec:
                     - Refuse
                   type: string
                 bindings:
-                  description: What comes to its queues from other exchanges.
+                  description: "What comes to its queues from other exchanges. Every queue gets all of it, whatever its `routingKeys`. It does not pass\nthrough this topic's exchange, so a `Topic` that has this one as its `source` gets none of it: name the exchange that is\npublished to."
                   items:
                     description: "Messages of another exchange that come to all of the topic's queues."
                     properties:

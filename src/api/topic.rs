@@ -87,7 +87,9 @@ pub struct TopicSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
 
-    /// What comes to its queues from other exchanges.
+    /// What comes to its queues from other exchanges. Every queue gets all of it, whatever its `routingKeys`. It does not pass
+    /// through this topic's exchange, so a `Topic` that has this one as its `source` gets none of it: name the exchange that is
+    /// published to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub bindings: Vec<TopicBindingSpec>,

@@ -220,7 +220,8 @@ fn plan_binding(binding: &Binding, definitions: &Definitions, plan: &mut Plan) {
         return plan.leave(
             "binding",
             &name,
-            "from exchange to exchange; bind the queues to the first one, or write a Topic with `bindings`",
+            "from exchange to exchange; bind each queue to the exchange that is published to. A Topic's `bindings` do that for \
+             all of its queues, whatever their `routingKeys`, and pass nothing on along a chain of exchanges",
         );
     }
     if !plan.queues.iter().any(|queue| queue.name == *destination) {
