@@ -530,6 +530,7 @@ async fn definitions_are_made_and_what_is_not_there_is_said() {
     let headers = ExchangeDeclareOptions { durable: true, ..Default::default() };
     let kind = lapin::ExchangeKind::Headers;
     channel.exchange_declare("by-header".into(), kind, headers, FieldTable::default()).await.unwrap();
+    rabbit.confine();
     let import = Import::new(&rabbit, &home);
     for more in ["--dry-run", "--definitions-only"] {
         let told = import.succeeds(&[more]);
@@ -539,6 +540,7 @@ async fn definitions_are_made_and_what_is_not_there_is_said() {
             "x-message-ttl: 60000 is not in FerryMQ; the queue is made without",
             "of the type 'headers'",
             "write a User with `permissions: [{configure: '.*', write: '.*', read: '.*'}]`",
+            "{write: '^a', read: '^b'} of exchange 'amq.topic'",
         ] {
             assert!(told.contains(part), "{part}: {told}");
         }

@@ -38,6 +38,12 @@ impl Rabbit {
         channel(&self.uri()).await
     }
 
+    /// Keeps its user to some routing keys of `amq.topic`.
+    pub(crate) fn confine(&self) {
+        let keys = r#"{"exchange":"amq.topic","write":"^a","read":"^b"}"#;
+        must("PUT", &format!("/api/topic-permissions/{}/guest", self.virtual_host), keys);
+    }
+
     /// Waits until the totals of its only queue have so many messages.
     pub(crate) fn wait_for_total(&self, messages: u64) {
         let path = format!("/api/queues/{}?disable_stats=true&enable_queue_totals=true", self.virtual_host);

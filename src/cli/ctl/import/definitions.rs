@@ -18,6 +18,8 @@ pub(super) struct Definitions {
     pub(super) users: Option<Vec<User>>,
     /// Likewise.
     pub(super) permissions: Option<Vec<Permission>>,
+    /// Likewise, or where the API does not tell of them.
+    pub(super) topic_permissions: Option<Vec<TopicPermission>>,
 }
 
 /// An exchange.
@@ -103,6 +105,15 @@ pub(super) struct User {
 pub(super) struct Permission {
     pub(super) user: String,
     pub(super) configure: String,
+    pub(super) write: String,
+    pub(super) read: String,
+}
+
+/// To which routing keys of a topic exchange a user is kept.
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct TopicPermission {
+    pub(super) user: String,
+    pub(super) exchange: String,
     pub(super) write: String,
     pub(super) read: String,
 }

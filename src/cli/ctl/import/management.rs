@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{
     ImportError,
-    definitions::{Binding, Definitions, Exchange, Permission, Policy, Queue, User},
+    definitions::{Binding, Definitions, Exchange, Permission, Policy, Queue, TopicPermission, User},
     side::Endpoint,
 };
 use crate::told::told;
@@ -118,6 +118,7 @@ impl Management {
             policies: self.seen::<Policy>(&format!("/api/policies/{name}")).await?,
             users: self.seen::<User>("/api/users").await?,
             permissions: self.seen::<Permission>(&format!("/api/vhosts/{name}/permissions")).await?,
+            topic_permissions: self.topic_permissions(&name).await?,
         })
     }
 
@@ -163,6 +164,15 @@ impl Management {
         match self.ask(path).await? {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Ok(None),
             (status, body) => self.read(path, status, &body).map(Some),
+        }
+    }
+
+    /// The topic permissions of a virtual host, by its escaped name. RabbitMQ has no such path before 3.7.
+    async fn topic_permissions(&self, name: &str) -> Result<Option<Vec<TopicPermission>>, ImportError> {
+        let path = format!("/api/vhosts/{name}/topic-permissions");
+        match self.ask(&path).await? {
+            (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND, _) => Ok(None),
+            (status, body) => self.read(&path, status, &body).map(Some),
         }
     }
 

@@ -21,7 +21,6 @@ pub(super) fn leave(definitions: &Definitions, plan: &mut Plan) {
         (Some(users), Some(permissions)) => {
             for permission in permissions {
                 let Some(user) = users.iter().find(|user| user.name == permission.user) else { continue };
-                let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
                 let why = format!(
                     "write a User with `permissions: [{{configure: {}, write: {}, read: {}}}]`; it gets a password of its own",
                     quoted(&permission.configure),
@@ -29,10 +28,35 @@ pub(super) fn leave(definitions: &Definitions, plan: &mut Plan) {
                     quoted(&permission.read)
                 );
                 plan.leave("user", &user.name, why);
+                warn_of_topic_permissions(&user.name, definitions, plan);
             }
         }
         _ => plan.leave("users", "", hidden),
     }
+}
+
+/// Says where the `User` that is advised may do more than this user does in RabbitMQ.
+fn warn_of_topic_permissions(user: &str, definitions: &Definitions, plan: &mut Plan) {
+    let Some(all) = &definitions.topic_permissions else {
+        let why = "its topic permissions were not seen; FerryMQ has none, so look whether that User may do more \
+                   (rabbitmqctl list_topic_permissions -p VHOST)";
+        return plan.leave("user", user, why);
+    };
+    for permission in all.iter().filter(|permission| permission.user == user) {
+        let why = format!(
+            "that User may do more: FerryMQ has no topic permissions, and one keeps it to the keys {{write: {}, read: {}}} of \
+             exchange {}. Leave that exchange out of its `write` and `read`, or it publishes and binds with any key",
+            quoted(&permission.write),
+            quoted(&permission.read),
+            quoted(&permission.exchange)
+        );
+        plan.leave("user", user, why);
+    }
+}
+
+/// A text as it is written in YAML.
+fn quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 #[cfg(test)]
@@ -49,5 +73,37 @@ mod tests {
         let mut plan = Plan::default();
         leave(&all, &mut plan);
         assert!(plan.left[0].why.contains("{configure: '', write: '^o''k$', read: '.*'}"), "{plan:?}");
+    }
+
+    /// What is said of the users `tenant` and `billing`, who both may do everything but for these topic permissions.
+    fn said_with(topic_permissions: &str) -> Plan {
+        let permissions = r#"[
+            {"user":"tenant","configure":".*","write":".*","read":".*"},
+            {"user":"billing","configure":".*","write":".*","read":".*"}]"#;
+        let all = Definitions {
+            policies: Some(Vec::new()),
+            users: serde_json::from_str(r#"[{"name":"tenant"},{"name":"billing"}]"#).unwrap(),
+            permissions: serde_json::from_str(permissions).unwrap(),
+            topic_permissions: serde_json::from_str(topic_permissions).unwrap(),
+            ..Definitions::default()
+        };
+        let mut plan = Plan::default();
+        leave(&all, &mut plan);
+        plan
+    }
+
+    #[test]
+    fn a_topic_permission_is_warned_of_beside_its_user() {
+        let plan = said_with(r#"[{"user":"tenant","vhost":"/","exchange":"events","write":"^a","read":"^b"}]"#);
+        let names: Vec<_> = plan.left.iter().map(|left| left.name.as_str()).collect();
+        assert_eq!(names, ["tenant", "tenant", "billing"]);
+        assert!(plan.left[1].why.contains("{write: '^a', read: '^b'} of exchange 'events'"), "{plan:?}");
+    }
+
+    #[test]
+    fn topic_permissions_that_were_not_seen_are_not_taken_for_none() {
+        assert_eq!(said_with("[]").left.len(), 2);
+        let plan = said_with("null");
+        assert_eq!(plan.left.iter().filter(|left| left.why.contains("were not seen")).count(), 2, "{plan:?}");
     }
 }
