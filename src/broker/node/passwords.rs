@@ -16,7 +16,10 @@ use std::{
     time::Duration,
 };
 
-use argon2::{Argon2, PasswordHasher, PasswordVerifier, password_hash::phc::PasswordHash};
+use argon2::{
+    Argon2, PasswordHasher, PasswordVerifier,
+    password_hash::{self, phc::PasswordHash},
+};
 use ferrymq_core::counted_as;
 use ferrymq_replication::task;
 use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
@@ -191,10 +194,13 @@ impl Passwords {
         let known = self.known.clone();
         let checked = task::blocking(move || {
             let _place = place;
-            let parsed = PasswordHash::new(&hash);
-            let right =
-                parsed.is_ok_and(|parsed| Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok());
-            known.lock().unwrap_or_else(PoisonError::into_inner).learn(&user, given, address, right);
+            let verdict = verify(&password, &hash);
+            match verdict {
+                Ok(right) => known.lock().unwrap_or_else(PoisonError::into_inner).learn(&user, given, address, right),
+                // As without memory for it. Remembered as wrong, the right one would stay refused when there is some again.
+                Err(error) => tracing::warn!(%error, "a login is refused, as its password could not be checked"),
+            }
+            let right = verdict == Ok(true);
             end_turns(right);
             right
         });
@@ -220,6 +226,16 @@ impl Passwords {
 
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether this is the password that was hashed; an error where that was not found out.
+fn verify(password: &str, hash: &str) -> Result<bool, password_hash::Error> {
+    let parsed = PasswordHash::new(hash)?;
+    match Argon2::default().verify_password(password.as_bytes(), &parsed) {
+        Ok(()) => Ok(true),
+        Err(password_hash::Error::PasswordInvalid) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -347,6 +363,17 @@ mod tests {
             assert!(begun.elapsed() >= PAUSE);
         }
         assert_eq!(checks(&passwords), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_password_that_could_not_be_checked_is_refused_and_not_remembered_as_wrong() {
+        let passwords = Passwords::default();
+        // Fails as a check without memory does, which no test can bring about safely.
+        let stored = NOBODYS.replace("argon2id", "unknown");
+        for _ in 0..2 {
+            assert!(!passwords.is_right("billing", Some(&stored), "secret", NEAR).await);
+        }
+        assert_eq!(checks(&passwords), 2);
     }
 
     #[tokio::test(start_paused = true)]
