@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::{
     backoff::{Backoff, pause},
+    backup::Turns,
     error::{ReconcileError, chain},
     links::Links,
     message_queue::{connections::Connections, refusals::Refusals, remembered::Remembered, snapshots::Snapshots},
@@ -61,6 +62,8 @@ pub(crate) struct Context {
     pub(crate) orphans: NextLooks,
     /// All backups, as the watch knows them.
     pub(crate) backups: Resources<Backup>,
+    /// Backups that wait to be verified.
+    pub(crate) turns: Turns,
     /// Reconciles that did not go on or wait, by the uid of their resource.
     pub(crate) backoff: Backoff,
     /// Objects that the API server refused, and that brokers can do without.
@@ -103,6 +106,7 @@ impl Context {
             topics,
             users,
             backups,
+            turns: Turns::default(),
             backoff: Backoff::default(),
             refusals: Refusals::default(),
             overwritten: Backoff::default(),

@@ -2,6 +2,7 @@
 //! up. What ended is never begun anew. One that is there may be restored to see whether it can be (`verification.rs`).
 
 mod status;
+mod turns;
 mod verification;
 
 use std::{sync::Arc, time::Duration};
@@ -26,6 +27,7 @@ use crate::{
     times::since,
 };
 
+pub(crate) use turns::Turns;
 pub(crate) use verification::{ended as verified, is_under_way as is_being_verified};
 
 /// How often a broker is asked how far it is.

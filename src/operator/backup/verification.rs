@@ -1,4 +1,5 @@
 //! A backup is restored to see whether it can be: a pod does it, and says how it went by its exit code and its last words.
+//! One backup of a cluster has a pod at a time, and the others wait for their turn (`turns.rs`).
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use k8s_openapi::{
 };
 use kube::{
     Api, ResourceExt,
-    api::{DeleteParams, PostParams, Preconditions},
+    api::{DeleteParams, ListParams, PostParams, Preconditions},
     runtime::{controller::Action, events::EventType},
 };
 
@@ -30,6 +31,10 @@ use crate::{
 /// How long after a pod that could not look, or after a backup that could not be restored, it is tried again.
 const AGAIN: Duration = Duration::from_secs(60);
 const AGAIN_REFUSED: Duration = Duration::from_secs(3600);
+
+/// When a pod is waited for no more: so long after it ended or was to be gone, or after it began, when it has had its six hours.
+const LEFT_AFTER_END: Duration = Duration::from_secs(600);
+const LEFT_AFTER_START: Duration = Duration::from_secs(7 * 3600);
 
 /// The exit code that says: not as it was backed up.
 const NOT_RESTORABLE: i32 = 1;
@@ -61,8 +66,14 @@ pub(crate) fn is_under_way(resource: &Backup) -> bool {
 
 /// Brings it a step closer to its end, where somebody asked for it. The backup is in the archive.
 pub(super) async fn step(resource: &Backup, context: &Context) -> Result<Action, ReconcileError> {
-    let Some(request) = resource.annotations().get(VERIFY_ANNOTATION) else { return Ok(Action::await_change()) };
     let api = Api::<Pod>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
+    let Some(request) = resource.annotations().get(VERIFY_ANNOTATION) else {
+        // Who asked has taken that back, and others would wait for a pod that nobody looks at.
+        if resource.status.as_ref().is_some_and(|status| status.verification.is_some()) {
+            remove(&api, resource).await?;
+        }
+        return Ok(Action::await_change());
+    };
     if !is_under_way(resource)
         && let Some((at, verified)) = ended(resource)
     {
@@ -132,8 +143,19 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     let Some(pod) = verification_pod(&cluster, resource, &image, pull_policy.as_deref()) else {
         return waits(format!("MessageQueue {} has no spec.backup, which says where it is archived", backup.cluster));
     };
+    let one_at_a_time = "it waits for its turn, as one backup of a cluster is restored at a time";
+    if !context.turns.ask(resource) {
+        return waits(one_at_a_time.to_owned());
+    }
+    if let Some(other) = alike(api, &pod).await?.iter().find(|other| !is_left(other, Timestamp::now())) {
+        return waits(format!("{one_at_a_time}: it is next, after pod {}", other.name_any()));
+    }
     match api.create(&PostParams::default(), &pod).await {
-        Ok(_) => Ok((Stage::Waits(format!("pod {} is made, which restores it", pod.name_any())), QUICK)),
+        Ok(_) => {
+            // Only now, so that the next one finds the pod. One that is refused stays the first, and goes on saying why.
+            context.turns.leave(resource);
+            Ok((Stage::Waits(format!("pod {} is made, which restores it", pod.name_any())), QUICK))
+        }
         Err(kube::Error::Api(status)) if status.code == 409 => waits("an earlier pod ends".to_owned()),
         // A quota, or a policy: somebody may change it.
         Err(kube::Error::Api(status)) if status.code == 403 || status.code == 422 => {
@@ -141,6 +163,23 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
         }
         Err(source) => Err(ReconcileError::Write { what: format!("Pod {}", pod.name_any()), source }),
     }
+}
+
+/// The pods that have all labels of this one: those that restore a backup of its cluster. As the API server has them now.
+async fn alike(api: &Api<Pod>, pod: &Pod) -> Result<Vec<Pod>, ReconcileError> {
+    let labels: Vec<String> = pod.labels().iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let listed = api.list(&ListParams::default().labels(&labels.join(","))).await;
+    let what = "the pods that restore backups".to_owned();
+    Ok(listed.map_err(|source| ReconcileError::Read { what, source })?.items)
+}
+
+/// Whether a pod should be gone long since, and may stay for ever: it finds no machine, that is lost, or no backup looks after it.
+fn is_left(pod: &Pod, now: Timestamp) -> bool {
+    let is_over = |time: Option<&Time>, limit: Duration| time.is_some_and(|time| since(time.0, now) > limit);
+    let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref());
+    is_over(pod.metadata.deletion_timestamp.as_ref(), LEFT_AFTER_END)
+        || is_over(terminated(pod).and_then(|ended| ended.finished_at.as_ref()), LEFT_AFTER_END)
+        || is_over(started.or(pod.metadata.creation_timestamp.as_ref()), LEFT_AFTER_START)
 }
 
 fn judge(pod: &Pod) -> Stage {
@@ -297,6 +336,17 @@ mod tests {
         let pending = pod(json!({"phase": "Pending", "conditions": waits}));
         assert!(matches!(judge(&pending), Stage::Waits(why) if why.contains("0/3 nodes")));
         assert_eq!(finished(&pending), None);
+    }
+
+    #[test]
+    fn a_pod_is_waited_for_only_while_it_may_be_at_work_or_about_to_go() {
+        let at = |time: &str| format!("2026-11-28T{time}:00Z").parse::<Timestamp>().unwrap();
+        assert_eq!(["02:05", "02:15"].map(|now| is_left(&failed(1, ""), at(now))), [false, true]);
+        let mut late = pod(json!({"phase": "Running", "startTime": "2026-11-28T10:00:00Z"}));
+        late.metadata.creation_timestamp = Some(Time(at("00:00")));
+        assert_eq!(["16:00", "17:05"].map(|now| is_left(&late, at(now))), [false, true]);
+        late.status = pod(json!({"phase": "Pending"})).status;
+        assert_eq!(["06:55", "07:05"].map(|now| is_left(&late, at(now))), [false, true]);
     }
 
     #[test]

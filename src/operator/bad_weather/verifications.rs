@@ -1,7 +1,10 @@
 //! Which backups count, and which pod says whether one can be restored.
 
+use std::{sync::Arc, time::Duration};
+
 use ferrymq_api::{ConditionType, Reason};
-use serde_json::json;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{
@@ -10,6 +13,109 @@ use super::{
     condition, refusal, under,
 };
 use crate::names::{SCHEDULED_LABEL, VERIFY_ANNOTATION};
+
+const THREE: [&str; 3] = ["first", "second", "third"];
+
+/// With three backups that are to be verified, and so slow that each would look for pods before any has made one.
+fn asked_for_three() -> Arc<ApiServer> {
+    let server = ApiServer::new(Weather::Slow(Duration::from_millis(200)));
+    server.keep_formed(|cluster| cluster["spec"]["backup"] = json!({"destination": {"volumeClaim": {"name": "a"}}}));
+    for name in THREE {
+        let complete = json!({"type": "Complete", "status": "True", "reason": "BackupCompleted", "message": "",
+            "lastTransitionTime": "2026-11-22T12:00:00Z"});
+        let backup = json!({
+            "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
+            "metadata": {"name": name, "namespace": "shop", "uid": name, "annotations": {VERIFY_ANNOTATION: "once"}},
+            "status": {"conditions": [complete]},
+        });
+        server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup);
+    }
+    server
+}
+
+fn with_pods(server: &ApiServer) -> Vec<&'static str> {
+    THREE.into_iter().filter(|name| server.has(&format!("pods/{name}-verify"))).collect()
+}
+
+fn change_pod(server: &ApiServer, backup: &str, change: impl FnOnce(&mut Value)) {
+    let path = format!("/api/v1/namespaces/shop/pods/{backup}-verify");
+    let mut pod = server.object(&path).unwrap();
+    change(&mut pod);
+    server.keep(&path, pod);
+}
+
+fn two_hours_ago() -> Value {
+    json!(Timestamp::from_second(Timestamp::now().as_second() - 7200).unwrap().to_string())
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_of_a_cluster_have_a_pod_one_after_the_other_however_that_fares() {
+    let refused = json!({"phase": "Failed", "reason": "DeadlineExceeded"});
+    // The last could not look, and is made again.
+    for status in [json!({"phase": "Succeeded"}), refused, json!({"phase": "Failed"})] {
+        let server = asked_for_three();
+        under(&server, async {
+            let mut had = Vec::new();
+            for _ in THREE {
+                sleep(MINUTE).await;
+                let pods = with_pods(&server);
+                assert!(pods.len() == 1 && !had.contains(&pods[0]), "{status}: {pods:?} after {had:?}");
+                had.push(pods[0]);
+                for name in THREE.into_iter().filter(|name| !had.contains(name)) {
+                    let backup = server.object(&format!("backups/{name}")).unwrap();
+                    let (_, _, why) = condition(&backup, ConditionType::RestoreVerified);
+                    assert!(why.contains("waits for its turn"), "{name}: {why}");
+                }
+                change_pod(&server, pods[0], |pod| {
+                    pod["metadata"]["creationTimestamp"] = two_hours_ago();
+                    pod["status"] = status.clone();
+                });
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_backup_goes_on_saying_why_its_pod_is_refused() {
+    let server = asked_for_three();
+    let quota = json!({"kind": "Status", "code": 403, "reason": "Forbidden", "message": "exceeded quota"});
+    server.set(Weather::RefusesOne("/pods", quota));
+    under(&server, async {
+        sleep(MINUTE).await;
+        let said = THREE.map(|name| {
+            let backup = server.object(&format!("backups/{name}")).unwrap();
+            let (_, _, why) = condition(&backup, ConditionType::RestoreVerified);
+            why.contains("exceeded quota")
+        });
+        assert_eq!(said.into_iter().filter(|it| *it).count(), 1);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_backup_waits_for_ever_for_a_pod_that_does_not_go_or_that_nobody_asks_for() {
+    for is_taken_back in [true, false] {
+        let server = asked_for_three();
+        under(&server, async {
+            sleep(MINUTE).await;
+            let first = with_pods(&server)[0];
+            if is_taken_back {
+                let path = format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{first}");
+                let mut backup = server.object(&path).unwrap();
+                backup["metadata"]["annotations"] = json!({});
+                server.keep(&path, backup);
+            } else {
+                change_pod(&server, first, |pod| pod["metadata"]["deletionTimestamp"] = two_hours_ago());
+            }
+            sleep(MINUTE).await;
+            let pods = with_pods(&server);
+            assert_eq!(pods.contains(&first), !is_taken_back);
+            assert_eq!(pods.iter().filter(|name| **name != first).count(), 1, "{pods:?}");
+        })
+        .await;
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_answers_only_the_request_that_it_was_made_for() {
