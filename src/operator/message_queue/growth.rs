@@ -2,14 +2,12 @@
 //! may never carry that out: only the claim's status tells. Nothing is done by this, and no broker is restarted for it. Pure.
 
 use ferrymq_api::{Cluster, Reason};
-use k8s_openapi::{
-    api::core::v1::PersistentVolumeClaim,
-    jiff::{SignedDuration, Timestamp},
-};
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::{
     message_queue::{
         dereference::Observed,
+        majority,
         trouble::{Trouble, shortened},
         volumes,
     },
@@ -36,10 +34,9 @@ pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) ->
     }
     let name = |ordinal: &u32| names::claim(&cluster.name, *ordinal);
     let mut message = format!("{} grow to {}", small.iter().map(name).collect::<Vec<_>>().join(", "), size.text);
-    let hindered = growing.iter().filter_map(|ordinal| {
-        Some((ordinal, hindrance(observed.claims.get(ordinal)?, observed.node(*ordinal).is_some(), now)?))
-    });
-    match hindered.min_by_key(|(_, hindrance)| hindrance.advice.is_none()) {
+    let hindered = growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, now)?)));
+    // Of several, one that is behind may be the only one that can be restarted.
+    match hindered.min_by_key(|(ordinal, it)| (it.advice.is_none(), !can_be_stopped(observed, **ordinal))) {
         Some((ordinal, Hindrance { said, advice: Some(advice) })) => {
             let message = format!("{} does not grow to {}, Kubernetes says {said}; {advice}", name(ordinal), size.text);
             return Some(Trouble { reason: Reason::VolumeGrowthRefused, message, stalls: true });
@@ -57,16 +54,14 @@ struct Hindrance {
     /// As Kubernetes says it.
     said: String,
     /// What a person is to do; nothing while it may pass by itself.
-    advice: Option<&'static str>,
+    advice: Option<String>,
 }
 
-fn hindrance(claim: &PersistentVolumeClaim, broker_answers: bool, now: Timestamp) -> Option<Hindrance> {
+fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<Hindrance> {
     // A size in between is no help: no claim is told to ask for less.
     const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or put storage.size or \
                            storage.autoGrow.limit back to what the volume has";
-    const RESTART: &str = "its file system may grow only when it is mounted anew: to have the brokers restarted one after \
-                           the other, change an annotation in spec.podTemplate.annotations";
-    let status = claim.status.as_ref()?;
+    let status = observed.claims.get(&ordinal)?.status.as_ref()?;
     let condition = HINDRANCES
         .iter()
         .find_map(|kind| status.conditions.iter().flatten().find(|it| it.type_ == *kind && it.status == "True"));
@@ -75,12 +70,47 @@ fn hindrance(claim: &PersistentVolumeClaim, broker_answers: bool, now: Timestamp
     // Before Kubernetes 1.31 these ended in `Failed`.
     let state = status.allocated_resource_statuses.as_ref().and_then(|states| states.get("storage"));
     if let Some(state) = state.filter(|state| state.ends_with("Infeasible") || state.ends_with("Failed")) {
-        return Some(Hindrance { said: format!("{state}{words}"), advice: Some(STORAGE) });
+        return Some(Hindrance { said: format!("{state}{words}"), advice: Some(STORAGE.to_owned()) });
     }
     let condition = condition?;
     let lasts = condition.last_transition_time.as_ref().is_some_and(|since| now.duration_since(since.0) > GROWS_WITHIN);
-    let advice = if condition.type_ == PENDING { broker_answers.then_some(RESTART) } else { Some(STORAGE) };
+    let advice = if condition.type_ == PENDING {
+        observed.node(ordinal).map(|_| how_to_mount_anew(cluster, observed, ordinal))
+    } else {
+        Some(STORAGE.to_owned())
+    };
     Some(Hindrance { said: format!("{}{words}", condition.type_), advice: advice.filter(|_| lasts) })
+}
+
+/// What a person is to do for a file system that waits. The operator restarts no broker that serves while a shard is behind, and
+/// that may be for want of this very room: a new volume has the size of the StatefulSet's template, whatever the others have.
+fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
+    const WAITS: &str = "its file system may grow only when it is mounted anew";
+    const BEHIND: &str = "and restarts wait until every shard is in sync, which may need that room";
+    let pod = names::pod(&cluster.name, ordinal);
+    if observed.view.iter().flat_map(|view| &view.shards).all(|shard| shard.healthy) {
+        format!(
+            "{WAITS}: to have the brokers restarted one after the other, change an annotation in \
+             spec.podTemplate.annotations"
+        )
+    } else if can_be_stopped(observed, ordinal) {
+        format!(
+            "{WAITS}, {BEHIND}: the others can do without its broker, which keeps its volume: kubectl delete pod/{pod} \
+             --namespace {}",
+            cluster.namespace
+        )
+    } else {
+        format!(
+            "{WAITS}, {BEHIND}: see that the other brokers serve; where this stays, delete the pod {pod} and not its claim, \
+             though shards may pause until it is back"
+        )
+    }
+}
+
+/// Whether every shard goes on without a broker. One that stops already may still be said to be in sync.
+fn can_be_stopped(observed: &Observed, ordinal: u32) -> bool {
+    observed.pods.values().all(|pod| pod.metadata.deletion_timestamp.is_none())
+        && observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty())
 }
 
 #[cfg(test)]
@@ -91,7 +121,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{cluster, plan, rolling},
+        fixture::{cluster, plan, rolling, shard, view},
         message_queue::{act::Done, forming::Forming, plan::Plan, verdict},
     };
 
@@ -146,6 +176,28 @@ mod tests {
         let mut observed = with_condition(PENDING);
         observed.brokers.remove(&1);
         assert_eq!(told(&observed, LATE).reason, Reason::VolumesGrowing);
+    }
+
+    #[test]
+    fn no_restart_is_advised_that_waits_for_the_room_which_it_would_bring() {
+        let mut observed = with_condition(PENDING);
+        let first = observed.claims.get(&1).unwrap().clone();
+        observed.claims.insert(0, first);
+        let message = told(&observed, LATE).message;
+        assert!(message.ends_with("spec.podTemplate.annotations"), "{message}");
+
+        // Broker 1 is behind, so the shard needs broker 0, whose file system waits too.
+        observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 3])]));
+        let message = told(&observed, LATE).message;
+        assert!(message.ends_with("kubectl delete pod/orders-1 --namespace shop"), "{message}");
+
+        let mut stops = observed.clone();
+        stops.pods.get_mut(&2).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(EARLY)).unwrap();
+        observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2])]));
+        for needed in [stops, observed] {
+            let message = told(&needed, LATE).message;
+            assert!(message.contains("shards may pause") && !message.contains("kubectl"), "{message}");
+        }
     }
 
     #[test]
