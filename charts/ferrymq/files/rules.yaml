@@ -82,6 +82,15 @@ groups:
           summary: "{{ $labels.namespace }}/{{ $labels.messagequeue }} waits for a person"
           description: "The operator cannot get to what the spec asks for. The condition Stalled says why, and what to change."
           runbook_url: RUNBOOK#reasons
+      # Ready does not tell of this, nor does Stalled where cert-manager is to renew, or the cluster is paused.
+      - alert: FerryMQCertificatesNotValid
+        expr: ferrymq_cluster_condition{type="CertificatesValid", status="False"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.namespace }}/{{ $labels.messagequeue }} is not good, or is not renewed"
+          description: "Clients with TLS cannot connect, or soon will not, though the cluster may be Ready. The condition CertificatesValid says why."
+          runbook_url: RUNBOOK#certificates
       - alert: FerryMQNotArchived
         expr: ferrymq_cluster_condition{type="ContinuousArchiving", status="False"} == 1
         for: 15m

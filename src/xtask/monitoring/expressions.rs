@@ -139,6 +139,15 @@ mod tests {
     }
 
     #[test]
+    fn certificates_and_backups_have_alerts_of_their_own() {
+        let rules = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(RULES)).unwrap();
+        for condition in ["CertificatesValid", "ContinuousArchiving", "BackupHealthy", "RestoreVerified"] {
+            let alert = format!("expr: ferrymq_cluster_condition{{type=\"{condition}\", status=\"False\"}} == 1");
+            assert!(rules.contains(&alert), "no alert tells of {condition}");
+        }
+    }
+
+    #[test]
     fn what_is_misspelt_is_told() {
         assert_eq!(problems_in("sum(rate(ferrymq_messages_published_total{pod=\"a\"}[5m])) > 1"), Vec::<String>::new());
         assert_eq!(problems_in("ferrymq_messages_published > 1"), ["there is no metric 'ferrymq_messages_published'"]);

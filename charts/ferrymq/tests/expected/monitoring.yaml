@@ -1997,6 +1997,17 @@ spec:
       for: 5m
       labels:
         severity: warning
+    - alert: FerryMQCertificatesNotValid
+      annotations:
+        description: Clients with TLS cannot connect, or soon will not, though the cluster
+          may be Ready. The condition CertificatesValid says why.
+        runbook_url: https://runbooks.example/ferrymq#certificates
+        summary: A certificate of {{ $labels.namespace }}/{{ $labels.messagequeue }}
+          is not good, or is not renewed
+      expr: ferrymq_cluster_condition{type="CertificatesValid", status="False"} == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: FerryMQNotArchived
       annotations:
         description: What is confirmed now could not be restored. The condition ContinuousArchiving
