@@ -54,7 +54,7 @@ impl<M: Machine> Group<M> {
             // Those behind them may shrink more, and by so much that these fit the next time.
             return Ok(next);
         }
-        self.store.writes_again(entries.iter().map(|(_, record)| record.len() as u64).sum());
+        self.store.writes_again(these.written);
         let indexes: Vec<u64> = entries.iter().map(|(index, _)| *index).collect();
         self.log.keep(entries).await?;
         self.log.free_unneeded(&indexes);
@@ -71,7 +71,7 @@ impl<M: Machine> Group<M> {
         if !self.store.may_write_again(Again { read: bytes, written: bytes }, Again::default()) {
             return Ok(None);
         }
-        self.store.writes_again(entries.iter().map(|(_, position, _)| u64::from(position.length)).sum());
+        self.store.writes_again(bytes);
         self.log.move_entries(entries).await?;
         Ok(next)
     }

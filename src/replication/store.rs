@@ -279,7 +279,7 @@ impl Store {
             && self.to_clean().pays_only_with(self.needed_bytes(|_| u64::MAX), &self.journal.segments())
     }
 
-    fn to_clean(&self) -> cleaning::Journal {
+    pub(crate) fn to_clean(&self) -> cleaning::Journal {
         let written_again = self.written_again.load(Ordering::Relaxed);
         cleaning::Journal {
             needed: self.needed_bytes(GroupLog::held_from),
@@ -328,7 +328,7 @@ impl Store {
         bytes + open.iter().map(|log| log.needed_bytes(held_from(log))).sum::<u64>()
     }
 
-    /// So many bytes are written again so that old segments can go.
+    /// So many bytes are written again so that old segments can go: with the heads of their records, as the journal counts.
     pub(crate) fn writes_again(&self, bytes: u64) {
         self.written_again.fetch_add(bytes, Ordering::Relaxed);
     }

@@ -180,3 +180,23 @@ async fn a_replica_goes_on_whose_vote_has_waited_for_more_ticks_than_openraft_ha
     assert!(timeout(IN_TIME, answer).await.unwrap().unwrap().vote_granted);
     group.stop().await;
 }
+
+/// Its entries are in its log, and are kept as well, though its machine does not need them.
+async fn with_kept_entries() -> Arc<Group<Nothing>> {
+    let group = open(&SimulatedDisk::new(1), Config::default()).await;
+    group.handle(entries(LAST)).await.unwrap();
+    let (logged, _) = group.log.logged_before(u64::MAX, 0).unwrap();
+    group.log.keep(logged.into_iter().map(|(entry, _, record)| (entry, record)).collect()).await.unwrap();
+    group
+}
+
+#[tokio::test]
+async fn nothing_that_cleaning_writes_counts_as_written_by_others() {
+    let group = with_kept_entries().await;
+    let before = group.store.to_clean();
+    group.rewrite(u64::MAX).await.unwrap();
+    let after = group.store.to_clean();
+    assert!(after.written_again > 0);
+    assert_eq!(after.written, before.written);
+    group.stop().await;
+}
