@@ -7,6 +7,8 @@
 //!
 //! What is needed is what the machines count, which leaves out a little of how messages lie in their entries. Were that ever
 //! much, cleaning would never be done: so it writes no more than that many times what others have written, whatever is counted.
+//! Nobody writes where publishers wait, and yet what is consumed or purged then has to go: so what is needed no more adds to what
+//! cleaning may write, and what is in the way of records that were released, which is no estimate, is written in any case.
 //!
 //! No segment is free before all groups, one after the other, have written again what they need of it, and that takes room. Where
 //! publishers wait for room it is the oldest segment alone that is emptied: what takes the last room wedges a node for good.
@@ -26,6 +28,8 @@ const MOST_WRITTEN_AGAIN: u64 = 4;
 pub(crate) struct Journal {
     /// Bytes of it that somebody needs.
     pub(crate) needed: u64,
+    /// Bytes by which that is less than the most that it has been.
+    pub(crate) fallen: u64,
     /// Bytes that are free on its disk, where that is known.
     pub(crate) room: Option<u64>,
     /// Publishers wait for more of them.
@@ -47,11 +51,11 @@ impl Journal {
         let (times, fewest) =
             if has_little_room { (MOST_WRITTEN_AGAIN, FEWEST_USELESS_SEGMENTS) } else { (1, USELESS_SEGMENTS) };
         let may_stay = (self.needed / times).max(newest.capacity.saturating_mul(fewest));
-        if self.written_again >= self.written.saturating_mul(times) {
-            return 0;
-        }
-        // As many as have that much together, for all of it may be in them: what comes faster is cleaned faster.
-        let mut surplus = useless.saturating_sub(may_stay);
+        let may_write =
+            self.written.saturating_add(self.fallen).saturating_mul(times).saturating_sub(self.written_again);
+        // As many as have that much together, for all of it may be in them: what comes faster is cleaned faster. No more than may
+        // be written: what went beyond that would be missing from what the next purge allows.
+        let mut surplus = useless.saturating_sub(may_stay).min(may_write);
         let cleaned = sealed.iter().take_while(|segment| {
             let goes = surplus > 0;
             surplus = surplus.saturating_sub(segment.bytes);
@@ -162,6 +166,36 @@ mod tests {
         let wrong = Journal { written: 1000, written_again: 999, ..journal(0) };
         assert!(wrong.clean_before(&segments(40)) > 0);
         assert_eq!(Journal { written_again: 1000, ..wrong }.clean_before(&segments(40)), 0);
+    }
+
+    /// Far more is needed than is counted, cleaning has written all that it may, and publishers wait.
+    fn spent() -> Journal {
+        Journal {
+            is_short: true,
+            room: Some(150 * MIB),
+            written: 2560 * MIB,
+            written_again: 4 * 2560 * MIB,
+            ..journal(100)
+        }
+    }
+
+    #[test]
+    fn what_was_released_is_cleaned_on_a_full_disk_though_a_wrong_count_has_had_all_written_that_may_be() {
+        let mut segments = segments(40);
+        assert_eq!(spent().clean_before(&segments), 0);
+        segments[0].live_bytes = 1000;
+        segments[1].live_bytes = 0;
+        segments[2].live_bytes = 0;
+        assert_eq!(spent().clean_before(&segments), 8);
+    }
+
+    /// No record is released where the messages of a purged queue share their entries with others.
+    #[test]
+    fn what_is_needed_no_more_lets_cleaning_write_four_times_as_much_and_no_more() {
+        let purged = Journal { fallen: 64 * MIB, ..spent() };
+        assert_eq!(purged.clean_before(&segments(40)), 7 + 4);
+        let cleaned = Journal { written_again: purged.written_again + 4 * 64 * MIB, ..purged };
+        assert_eq!(cleaned.clean_before(&segments(40)), 0);
     }
 
     /// A dead letter lies before a backlog of 10 GiB, of which three segments were consumed.

@@ -108,6 +108,8 @@ pub struct Store {
     found: u64,
     /// Bytes that were written so that old segments can go.
     written_again: AtomicU64,
+    /// The most bytes of the journal that were counted as needed.
+    most_needed: AtomicU64,
 }
 
 impl Store {
@@ -163,6 +165,7 @@ impl Store {
             indexing: Arc::default(),
             found,
             written_again: AtomicU64::new(0),
+            most_needed: AtomicU64::new(0),
         })
     }
 
@@ -281,8 +284,10 @@ impl Store {
 
     pub(crate) fn to_clean(&self) -> cleaning::Journal {
         let written_again = self.written_again.load(Ordering::Relaxed);
+        let needed = self.needed_bytes(GroupLog::held_from);
         cleaning::Journal {
-            needed: self.needed_bytes(GroupLog::held_from),
+            needed,
+            fallen: self.most_needed.fetch_max(needed, Ordering::Relaxed).saturating_sub(needed),
             room: self.journal.room(),
             is_short: self.journal.is_short_of_space(),
             left: self.journal.left_in_segment(),

@@ -200,3 +200,14 @@ async fn nothing_that_cleaning_writes_counts_as_written_by_others() {
     assert_eq!(after.written, before.written);
     group.stop().await;
 }
+
+#[tokio::test]
+async fn cleaning_is_told_by_how_much_less_is_needed_than_before() {
+    let group = with_kept_entries().await;
+    let before = group.store.to_clean();
+    group.log.free(&[1, 2]);
+    let after = group.store.to_clean();
+    assert!(after.needed < before.needed);
+    assert_eq!((before.fallen, after.fallen), (0, before.needed - after.needed));
+    group.stop().await;
+}
