@@ -31,6 +31,9 @@ const RETRIES: usize = 3;
 const CALL_WITHIN: Duration = Duration::from_secs(60);
 /// The most bytes of an object: its content may be of a kind that compression makes no smaller.
 const MOST_OBJECT_BYTES: u64 = MOST_BYTES as u64 + (1 << 20);
+/// The most bytes that are kept of what a store says. A proxy answers with a whole page, and a broker's status, of which only so
+/// much is read, may have that once for each shard.
+const MOST_SENTENCE_BYTES: usize = 1 << 10;
 
 /// A store or directory that objects are written to and read from. Cheap to clone.
 ///
@@ -411,11 +414,15 @@ fn below(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
     if prefix.is_empty() { Arc::new(store) } else { Arc::new(PrefixStore::new(store, prefix)) }
 }
 
-/// What a library says, and why, as far as that says more.
+/// What a library says, and why, as far as that says more; of a long one the beginning.
 fn sentence_of(error: &object_store::Error) -> String {
-    causes(error).map(ToString::to_string).fold(error.to_string(), |sentence, more| {
+    let whole = causes(error).map(ToString::to_string).fold(error.to_string(), |sentence, more| {
         if sentence.contains(&more) { sentence } else { format!("{sentence}: {more}") }
-    })
+    });
+    if whole.len() <= MOST_SENTENCE_BYTES {
+        return whole;
+    }
+    format!("{}…", &whole[..whole.floor_char_boundary(MOST_SENTENCE_BYTES)])
 }
 
 fn io_kind(error: &object_store::Error) -> Option<io::ErrorKind> {
@@ -464,6 +471,18 @@ mod tests {
         destination.directory = Some(Directory::at(std::path::Path::new("/proc")).unwrap());
         let error = destination.put_new("part", Bytes::from_static(b"content")).await.unwrap_err();
         assert!(error.to_string().contains("folder /proc cannot be synced"), "{error}");
+    }
+
+    #[test]
+    fn of_a_whole_page_that_a_store_answers_the_beginning_is_kept() {
+        let said = |page: String| sentence_of(&object_store::Error::Generic { store: "S3", source: page.into() });
+        assert!(said("502 Bad Gateway".to_owned()).ends_with("502 Bad Gateway"));
+        // In one of the two the limit is within a character.
+        for begins in ["502", "502 "] {
+            let sentence = said(format!("{begins}{}", "ü".repeat(11 << 10)));
+            assert!(sentence.len() <= MOST_SENTENCE_BYTES + '…'.len_utf8(), "{} bytes", sentence.len());
+            assert!(sentence.contains(begins) && sentence.ends_with("ü…"), "{sentence}");
+        }
     }
 
     #[test]
