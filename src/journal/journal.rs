@@ -13,7 +13,7 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    AppendError, Disk, OpenError, Options, Position, ReadError, Record,
+    AppendError, Disk, FoundDead, OpenError, Options, Position, ReadError, Record,
     disk::{DiskLock, Hand},
     format::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, SegmentHeader, payload_crc},
     index, layout,
@@ -264,6 +264,15 @@ impl Journal {
     /// Says that these records are dead; see [`Journal::release`].
     pub fn release_all(&self, positions: impl IntoIterator<Item = Position>) {
         self.release_each(positions.into_iter().map(|position| (position, position)));
+    }
+
+    /// Says that these records are dead, all of which [`Journal::open`] has told of; see [`Journal::release`].
+    pub fn release_found(&self, dead: FoundDead) {
+        let shared = &self.handle.shared;
+        let mut state = shared.lock();
+        dead.segments.into_iter().for_each(|(segment, count)| state.bury_in(segment, count));
+        drop(state);
+        shared.clear_dead();
     }
 
     /// Says that these records are dead as soon as that one is on disk, which takes their place, or says that they mean

@@ -23,6 +23,7 @@
 //! | `spares.rs` | the thread that allocates files ahead, and clears away dead segments |
 //! | `turns.rs` | [`Turns`]: the work of both, for a simulation that has no threads |
 //! | `recovery.rs` | what opening does: a torn tail is cut, other damage is refused |
+//! | `dead.rs` | [`FoundDead`]: records that opening found dead, counted by segment |
 //! | `beginning.rs` | says which is the oldest segment that must be there |
 //! | `segment.rs`, `scan.rs` | one segment's file, and how it is gone through |
 //! | `index.rs` | the heads of a sealed segment's records, so that opening need not read it |
@@ -45,6 +46,7 @@
 
 pub mod atomic_file;
 mod beginning;
+mod dead;
 mod disk;
 mod error;
 mod format;
@@ -69,6 +71,7 @@ mod verify;
 mod waits;
 mod writer;
 
+pub use dead::FoundDead;
 pub use disk::{Disk, DiskFile, DiskLock, Hand};
 pub use error::{AppendError, OpenError, ReadError};
 pub use format::record_bytes;

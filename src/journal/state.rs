@@ -8,6 +8,7 @@ use std::{
 
 use crate::{
     AppendError, Payload, Position, Record, SegmentUse,
+    dead::Count,
     format::{SEGMENT_HEADER_BYTES, record_bytes},
     segment::{Contents, SegmentFile},
 };
@@ -229,9 +230,14 @@ impl State {
 
     /// This record is live no more.
     fn bury(&mut self, position: Position) {
-        if let Some(segment) = self.segments.get_mut(&position.segment) {
-            segment.live_bytes = segment.live_bytes.saturating_sub(record_bytes(position.length));
-            segment.live_records = segment.live_records.saturating_sub(1);
+        self.bury_in(position.segment, Count { records: 1, bytes: record_bytes(position.length) });
+    }
+
+    /// So many records of this segment, which are on disk, are live no more.
+    pub(crate) fn bury_in(&mut self, segment: u64, dead: Count) {
+        if let Some(segment) = self.segments.get_mut(&segment) {
+            segment.live_bytes = segment.live_bytes.saturating_sub(dead.bytes);
+            segment.live_records = segment.live_records.saturating_sub(dead.records);
         }
     }
 

@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use ferrymq_journal::{Disk, DiskWait, Journal, Options, Statistics};
+use ferrymq_journal::{Disk, DiskWait, FoundDead, Journal, Options, Statistics};
 use ferrymq_pages::PageStore;
 use tokio::sync::watch;
 
@@ -125,7 +125,7 @@ impl Store {
             .map_err(|source| OpenError::Directory { directory: snapshots.clone(), source })?;
         let path = directory.join("journal");
         let mut groups: HashMap<GroupId, LogIndex> = HashMap::new();
-        let mut dead = Vec::new();
+        let mut dead = FoundDead::default();
         let failure = Failure::new();
         let pages = Arc::new(PageFile::new(disk.clone(), directory.join(page_file::NAME), failure.clone()));
         let journal = Journal::open(disk.clone(), &path, options, &mut |head| {
@@ -141,7 +141,7 @@ impl Store {
             .and_then(|()| pages.remove_unused())
             .map_err(|source| OpenError::Directory { directory: directory.clone(), source })?;
         dead.extend(groups.values_mut().flat_map(LogIndex::settle));
-        journal.release_all(dead);
+        journal.release_found(dead);
         for log in groups.values_mut() {
             log.release_forgotten(|position| journal.release(position));
         }

@@ -133,6 +133,25 @@ async fn what_was_kept_and_is_forgotten_holds_no_segment_then_or_after_a_start()
 }
 
 #[tokio::test]
+async fn a_start_releases_what_was_written_again_as_the_process_before_it_did() {
+    let disk = SimulatedDisk::new(1);
+    let open = || {
+        let options = Options { segment_bytes: 4096, ..Options::default() };
+        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
+    };
+    let store = open();
+    let log = store.log(1).unwrap();
+    // The first entry is written once, and holds all segments.
+    for first in [1, 2, 2, 5] {
+        log.keep((first..10).map(|index| (index, Bytes::from(vec![1; 100 * index as usize]))).collect()).await.unwrap();
+    }
+    let before = store.journal().segments();
+    assert!(before.len() > 2 && live_records(store.journal()) == 9);
+    store.close();
+    assert_eq!(open().journal().segments(), before);
+}
+
+#[tokio::test]
 async fn an_entry_that_is_written_again_while_it_is_read_for_another_replica_is_not_left_out() {
     let directory = tempfile::TempDir::new().unwrap();
     let options = Options { segment_bytes: 4096, ..Options::default() };
