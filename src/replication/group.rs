@@ -200,7 +200,9 @@ impl<M: Machine> Group<M> {
         let unanswered = Unanswered::new();
         let begun = async {
             let parts = (machine.clone(), log.clone(), snapshot.clone(), store.pages());
+            store.begins_to_open(id, &log);
             let host = blocking(move || Host::new(parts.0, parts.1, parts.2, parts.3)).await?;
+            store.has_opened(id, &log);
             let network =
                 Network { group: id, transport: transport.clone(), log: log.clone(), outgoing: outgoing.clone() };
             let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;

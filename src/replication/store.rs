@@ -22,7 +22,7 @@ use crate::{
     page_file::{self, PageFile},
     snapshot::{self, SnapshotError, SnapshotFile},
     task,
-    types::{GroupId, Snapshot},
+    types::{GroupId, LogId, Snapshot},
 };
 
 /// The directory of the snapshots in a node's data.
@@ -79,6 +79,9 @@ impl OpenError {
 enum Log {
     /// As it was found on disk, or given back.
     Closed(Box<LogIndex>),
+    /// A group is being opened with it, which locks it while it goes through all that is kept: for minutes, where that is much.
+    /// Threads that serve ask about it meanwhile, and are told what they were while it was closed.
+    Opening { log: GroupLog, bytes: u64, forgotten: Option<LogId> },
     /// A group has it.
     Open(GroupLog),
 }
@@ -190,7 +193,7 @@ impl Store {
         let (mut last, mut open) = (None, Vec::new());
         for (group, log) in self.logs().iter_mut() {
             match log {
-                Log::Open(log) => open.push(log.clone()),
+                Log::Open(log) | Log::Opening { log, .. } => open.push(log.clone()),
                 Log::Closed(index) => {
                     let closed = self.log_of(*group, *std::mem::take(index));
                     let time = closed.last_time();
@@ -326,6 +329,7 @@ impl Store {
         for log in self.logs().values() {
             match log {
                 Log::Closed(index) => bytes += index.bytes_from(0),
+                Log::Opening { bytes: found, .. } => bytes += found,
                 Log::Open(log) => open.push(log.clone()),
             }
         }
@@ -359,6 +363,20 @@ impl Store {
         GroupLog::new(group, self.journal.clone(), index, held_from, self.failure.clone())
     }
 
+    /// A group is being opened with the log that it was given: nobody is to wait for that, until [`Store::has_opened`].
+    pub(crate) fn begins_to_open(&self, group: GroupId, log: &GroupLog) {
+        let opening = {
+            let index = log.index();
+            Log::Opening { log: log.clone(), bytes: index.bytes_from(0), forgotten: index.forgotten() }
+        };
+        self.logs().insert(group, opening);
+    }
+
+    /// The group's machine has its state, and the log keeps only what that needs.
+    pub(crate) fn has_opened(&self, group: GroupId, log: &GroupLog) {
+        self.logs().insert(group, Log::Open(log.clone()));
+    }
+
     /// Gives back a log that is used no more: the group may be opened again.
     pub(crate) fn give_back(&self, group: GroupId, log: GroupLog) {
         // What is open there is the same log: it goes once nothing is locked.
@@ -378,6 +396,7 @@ impl Store {
     pub fn once_had(&self, group: GroupId) -> (u64, u64) {
         let forgotten = match self.logs().get(&group) {
             Some(Log::Closed(index)) => index.forgotten(),
+            Some(Log::Opening { forgotten, .. }) => *forgotten,
             Some(Log::Open(log)) => log.index().forgotten(),
             None => None,
         };

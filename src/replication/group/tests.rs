@@ -1,9 +1,9 @@
 //! What shows in good time only with other settings of openraft than a node has.
 
-use std::{path::PathBuf, pin::pin};
+use std::{cell::Cell, path::PathBuf, pin::pin, sync::mpsc, thread};
 
 use bytes::BytesMut;
-use ferrymq_journal::Options;
+use ferrymq_journal::{Options, Position};
 use ferrymq_testkit::SimulatedDisk;
 use ferrymq_wire::Write as _;
 use futures::{
@@ -84,6 +84,57 @@ fn entries_with_commit(last: u64, committed: Option<u64>) -> Bytes {
 fn heartbeat(term: u64, committed: u64) -> Bytes {
     let (prev_log_id, leader_commit) = (Some(log_id(1, LAST)), Some(log_id(1, committed)));
     encoded(&AppendEntriesRequest { vote: vote(term, 2, true), prev_log_id, entries: Vec::new(), leader_commit })
+}
+
+/// Tells when it is asked about an entry, and waits to be let go on.
+struct Slow {
+    asked: mpsc::Sender<()>,
+    go_on: mpsc::Receiver<()>,
+    was_let_go_on: Cell<bool>,
+}
+
+impl Machine for Slow {
+    fn apply(&mut self, _: Applied, command: Bytes, _: &mut Vec<u64>) -> Bytes {
+        command
+    }
+
+    fn needs(&self, _: u64) -> bool {
+        self.was_let_go_on.set(self.asked.send(()).is_ok() && self.go_on.recv_timeout(IN_TIME).is_ok());
+        false
+    }
+
+    fn snapshot(&self) -> Box<dyn State> {
+        Box::new(Bytes::new())
+    }
+
+    fn restore(&mut self, _: &mut StateReader) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// It is asked on threads that serve, of which there may be only one: probes would get no answer, at any start.
+#[tokio::test]
+async fn the_store_answers_while_a_group_that_is_opened_goes_through_what_it_keeps() {
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let store = Arc::new(Store::open(Arc::new(SimulatedDisk::new(1)), PathBuf::from("/data"), options).unwrap());
+    let log = store.log(7).unwrap();
+    log.keep(vec![(0, Bytes::from_static(b"consumed"))]).await.unwrap();
+    store.give_back(7, log);
+    let ((asked, is_asked), (let_go_on, go_on)) = (mpsc::channel(), mpsc::channel());
+    let same = store.clone();
+    let asking = thread::spawn(move || {
+        is_asked.recv_timeout(IN_TIME).unwrap();
+        let answers = (same.clean_before(), same.once_had(7), same.holds(7));
+        let_go_on.send(()).unwrap();
+        answers
+    });
+    let machine = Arc::new(Mutex::new(Slow { asked, go_on, was_let_go_on: Cell::new(false) }));
+    let group = Group::open(7, 1, store.clone(), Arc::new(Nothing), machine, Timing::default()).await.unwrap();
+    assert!(group.machine().was_let_go_on.get());
+    assert_eq!(asking.join().unwrap(), (0, (0, 0), true));
+    group.log.index().marked_forgotten(log_id(1, LAST), Position { segment: 1, offset: 0, length: 0 });
+    assert_eq!(store.once_had(7), (1, LAST), "from now on the log itself is asked");
+    group.stop().await;
 }
 
 #[tokio::test]
