@@ -8,6 +8,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The most bytes of a frame; a snapshot's pieces and entries are far smaller.
 const MAX_FRAME_BYTES: usize = 80 << 20;
+/// A larger frame keeps the buffer that it was read into for itself. Appends of many entries, 4 MiB and their heads, stay below:
+/// under load they come one after the other, and the buffer would have to grow again for each.
+const LARGE_FRAME_BYTES: usize = 5 << 20;
 /// The most bytes of a hello: nothing bigger is read before it is known who is there.
 const MAX_HELLO_BYTES: usize = 4096;
 const MAGIC: u32 = 0x4C51_4D46;
@@ -83,6 +86,10 @@ pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
         return Ok(None);
     }
     let mut reader = Reader::new(buffer.split_to(length + 4).split_off(4).freeze());
+    if length > LARGE_FRAME_BYTES {
+        // The link would keep all of that memory for good, and so would each small frame that is cut from it later.
+        *buffer = BytesMut::from(&buffer[..]);
+    }
     let invalid = |error: Malformed| io::Error::new(io::ErrorKind::InvalidData, error);
     let kind = Kind::of(reader.u8("frame kind").map_err(invalid)?).map_err(invalid)?;
     let number = reader.u64("frame number").map_err(invalid)?;
@@ -205,6 +212,18 @@ mod tests {
         let mut buffer = BytesMut::from(&claimed.to_le_bytes()[..]);
         assert!(take(&mut buffer).unwrap().is_none());
         assert!(buffer.capacity() < 1024);
+    }
+
+    #[test]
+    fn only_a_large_frame_takes_its_buffer_with_it() {
+        for (size, is_kept) in [(4 << 20, true), (16 << 20, false)] {
+            let mut buffer = BytesMut::with_capacity(2 * size);
+            buffer.extend_from_slice(&head(Kind::Raft, 1, &vec![0; size], 0));
+            buffer.extend_from_slice(&head(Kind::Raft, 2, b"small", 0));
+            assert_eq!(take(&mut buffer).unwrap().unwrap().content.len(), size);
+            assert_eq!(buffer.capacity() > 1024, is_kept, "after {size} bytes");
+            assert_eq!(&take(&mut buffer).unwrap().unwrap().content[..], b"small");
+        }
     }
 
     #[tokio::test]
