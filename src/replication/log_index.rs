@@ -479,10 +479,12 @@ impl LogIndex {
         self.appended_bytes += u64::from(position.length);
         let cached = Some(entry.payload.clone());
         self.slots.push_back(Slot { term: entry.log_id.leader_id.term, position, cached });
-        self.evict_while(|log| log.cached_bytes > CACHE_BYTES);
+        // The new one stays, however large: it is about to be sent and applied.
+        self.evict_while(|log| log.cached_bytes > CACHE_BYTES && log.cached_from + 1 < log.next());
     }
 
-    /// To be called at each upkeep, with the last entry that is applied: those that were some time ago leave the cache.
+    /// To be called at each upkeep, with the last entry that is applied: those that were some time ago leave the cache. The last one
+    /// of the log too: however small, it keeps all of the buffer that it came in.
     pub(crate) fn age_cache(&mut self, applied: u64) {
         self.applied_lately.push_back(applied);
         if self.applied_lately.len() > CACHE_UPKEEPS
@@ -492,9 +494,9 @@ impl LogIndex {
         }
     }
 
-    /// Takes the oldest entries out of the cache, but never the last one.
+    /// Takes the oldest entries out of the cache.
     fn evict_while(&mut self, is_due: impl Fn(&Self) -> bool) {
-        while is_due(self) && self.cached_from + 1 < self.next() {
+        while is_due(self) && self.cached_from < self.next() {
             let slot = self.slots.get_mut((self.cached_from - self.first) as usize);
             if let Some(payload) = slot.and_then(|slot| slot.cached.take()) {
                 self.cached_bytes -= size(&payload);
@@ -569,7 +571,11 @@ mod tests {
         };
         assert_eq!(cached_after(CACHE_UPKEEPS, 2), [1, 2, 3, 4]);
         assert_eq!(cached_after(100, 2), [3, 4], "what is not applied stays");
-        assert_eq!(cached_after(CACHE_UPKEEPS + 1, 4), [4]);
+        assert_eq!(cached_after(100, 3), [4]);
+        assert!(cached_after(CACHE_UPKEEPS + 1, 4).is_empty(), "the last one leaves too");
+        let entry = Entry { log_id: log_id(1, 5), payload: Payload::Blank };
+        log.push(&entry, Position { segment: 1, offset: 320, length: 8 });
+        assert_eq!((log.cached_from, log.cached_bytes), (5, size(&entry.payload)));
     }
 
     #[test]
