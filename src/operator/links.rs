@@ -35,7 +35,7 @@ use crate::{
     names::{self, ADMIN_PORT},
     own_brokers::{self, recorded_id},
     topic,
-    topic_lists::fits,
+    topic_lists::{is_too_long, keep_what_fits, name_in_broker, weight},
     watched::{Resources, Watched},
 };
 
@@ -328,10 +328,15 @@ impl Links {
             }
         };
         let (version, began) = (list.version.clone(), Instant::now());
-        let mut part = Part::default();
+        let (mut part, mut read) = (Part::default(), 0_usize);
         loop {
+            read += list.topics.iter().map(weight).sum::<usize>();
+            if is_too_long(read, || self.topics_of(key)) {
+                followed.known().topics.clear();
+                return Err(format!("a broker of {} lists far more of topics than its Topics declare", key.1));
+            }
             part.last = list.next_after();
-            let changed = self.take(key, followed, &part, list.topics, first)?;
+            let changed = self.take(key, followed, &part, list.topics, first);
             self.have_looked_at(changed).await;
             let Some(last) = part.last.take() else { break };
             let next = client.topics_after(String::new(), Some(last.clone())).await;
@@ -350,14 +355,11 @@ impl Links {
         part: &Part,
         views: Vec<TopicView>,
         first: bool,
-    ) -> Result<Vec<Arc<Topic>>, String> {
+    ) -> Vec<Arc<Topic>> {
         let mut known = followed.known();
         let before = known.take(part, views);
         let mut topics = self.topics_of(key);
-        if !fits(known.topics.values().map(Arc::as_ref), topics.len()) {
-            known.topics.clear();
-            return Err(format!("a broker of {} lists more of topics than the operator keeps for a cluster", key.1));
-        }
+        keep_what_fits(&mut known.topics, &topics);
         topics.retain(|topic| {
             let name = name_in_broker(topic);
             if !part.has(&name) {
@@ -366,7 +368,7 @@ impl Links {
             let (before, now) = (before.get(&name), known.topics.get(&name));
             first || topic::is_to_be_looked_at(topic, before.map(Arc::as_ref), now.map(Arc::as_ref))
         });
-        Ok(topics)
+        topics
     }
 
     /// Notes that no broker answers; whether one did before.
@@ -461,11 +463,6 @@ impl Known {
 
 fn name_of(view: &TopicView) -> TopicName {
     TopicName { virtual_host: view.declaration.virtual_host.clone(), name: view.declaration.name.clone() }
-}
-
-fn name_in_broker(topic: &Topic) -> TopicName {
-    let name = topic.spec.name.clone().unwrap_or_else(|| topic.name_any());
-    TopicName { virtual_host: topic.spec.virtual_host.clone(), name }
 }
 
 fn key_of(topic: &CheckedTopic) -> TopicName {

@@ -1,23 +1,81 @@
 //! How much of a broker's list of topics is kept: anything may run in a broker's place.
 
-use ferrymq_admin_api::TopicView;
+use std::{collections::BTreeMap, sync::Arc};
 
-/// Bytes of topics that are kept for a cluster, at most: some twenty thousand with a queue each.
+use ferrymq_admin_api::{TopicName, TopicView};
+use ferrymq_api::Topic;
+use kube::ResourceExt;
+
+/// Bytes of topics that are kept for a cluster beyond what its `Topic`s declare: some twenty thousand with a queue each.
 const MOST_KEPT: usize = 32 << 20;
 
-/// Bytes that each of its `Topic`s adds to that.
+/// Bytes of a list that are read beyond what they declare. A longer one is taken for one that never ends.
+const MOST_READ: usize = 256 << 20;
+
+/// Bytes that a `Topic` is allowed for its names, its owner and its drift.
 const FOR_EACH: usize = 4 << 10;
 
 /// What a text takes beside its characters, with its share of what it is in.
 const AROUND_TEXT: usize = 64;
 
-/// Whether these are kept for a cluster that has so many `Topic`s.
-pub(crate) fn fits<'a>(views: impl Iterator<Item = &'a TopicView>, resources: usize) -> bool {
-    views.map(weight).sum::<usize>() <= MOST_KEPT + resources * FOR_EACH
+/// The most partitions of a topic, and the longest name of one. A spec that claims more is invalid.
+const PARTITIONS: (usize, usize) = (1024, 255);
+
+/// Drops what there is no room for in a cluster that has these `Topic`s; never a topic that is as one of them declares it.
+///
+/// One that is dropped is declared and removed as one that was not heard of yet, and the broker looks whose it is. To refuse the
+/// whole list would refuse the edits and removals that make it smaller, too.
+pub(crate) fn keep_what_fits(views: &mut BTreeMap<TopicName, Arc<TopicView>>, resources: &[Arc<Topic>]) {
+    if views.values().map(|view| weight(view)).sum::<usize>() <= MOST_KEPT {
+        return;
+    }
+    let allowed = allowances(resources);
+    let mut room = MOST_KEPT;
+    let mut gets_room = |bytes: usize| {
+        let Some(left) = room.checked_sub(bytes) else { return false };
+        room = left;
+        true
+    };
+    // Those that a resource names come first: it takes one over only where it knows whose that was.
+    views.retain(|name, view| allowed.get(name).is_none_or(|own| gets_room(weight(view).saturating_sub(*own))));
+    views.retain(|name, view| allowed.contains_key(name) || gets_room(weight(view)));
+}
+
+/// Whether a list is given up of which so many bytes were read, in a cluster that has these `Topic`s.
+pub(crate) fn is_too_long(read: usize, resources: impl FnOnce() -> Vec<Arc<Topic>>) -> bool {
+    read > MOST_READ && read - MOST_READ > allowances(&resources()).values().sum::<usize>()
+}
+
+pub(crate) fn name_in_broker(topic: &Topic) -> TopicName {
+    let name = topic.spec.name.clone().unwrap_or_else(|| topic.name_any());
+    TopicName { virtual_host: topic.spec.virtual_host.clone(), name }
+}
+
+/// The bytes that are kept of each of their topics in any case. Of two that want one name, only one has it.
+fn allowances(resources: &[Arc<Topic>]) -> BTreeMap<TopicName, usize> {
+    let mut allowed = BTreeMap::<TopicName, usize>::new();
+    for resource in resources {
+        let most = allowed.entry(name_in_broker(resource)).or_default();
+        *most = allowance(resource).max(*most);
+    }
+    allowed
+}
+
+/// No less than the [`weight`] of a topic that is as this resource declares it.
+fn allowance(resource: &Topic) -> usize {
+    let spec = &resource.spec;
+    let bindings = spec.bindings.iter().flat_map(|binding| [&binding.source, &binding.routing_key]);
+    // A queue is declared, and counted; and its name can be its key.
+    let queues = spec.queues.iter().flat_map(|queue| [&queue.name; 3].into_iter().chain(&queue.routing_keys));
+    let texts: usize = bindings.chain(queues).map(|text| text.len() + AROUND_TEXT).sum();
+    let (most, longest) = PARTITIONS;
+    let partitions = usize::try_from(spec.partitions).unwrap_or(0).min(most);
+    let partition = (name_in_broker(resource).name.len() + "-1023".len()).min(longest) + AROUND_TEXT;
+    FOR_EACH + texts + partitions * partition
 }
 
 /// About how many bytes a topic takes.
-fn weight(view: &TopicView) -> usize {
+pub(crate) fn weight(view: &TopicView) -> usize {
     let it = &view.declaration;
     // It is kept under its name.
     let name = [&it.virtual_host, &it.name];
@@ -31,15 +89,15 @@ fn weight(view: &TopicView) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
-    use ferrymq_admin_api::{CallError, Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicsAfter};
+    use ferrymq_admin_api::{
+        CallError, Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, QueueView, TopicsAfter,
+    };
     use serde_json::json;
 
     use super::*;
     use crate::{
-        fixture::{topic, topic_view},
+        fixture::{topic, topic_resource, topic_view},
         links::Link,
     };
 
@@ -62,5 +120,24 @@ mod tests {
         assert_eq!(list.topics.len(), 16);
         let answer = client(5 << 20).topics_after(String::new(), None).await;
         assert!(matches!(answer, Err(CallError::TooLarge { .. })));
+    }
+
+    #[test]
+    fn a_topic_is_allowed_what_it_declares_and_little_more() {
+        let long = "x".repeat(250);
+        let many = |entry: &str| (0..100).map(|at| format!("{{{entry}: {long}{at}}}")).collect::<Vec<_>>().join(", ");
+        for fields in [
+            format!("type: direct, queues: [{}]", many("name")),
+            format!("bindings: [{}]", many("source")),
+            "partitions: 1024".to_owned(),
+        ] {
+            let spec = format!("{{cluster: orders, name: {long}, {fields}}}");
+            let resource = topic_resource(&spec);
+            let partition =
+                |at: i32| QueueView { name: format!("{long}-{at}"), messages: 0, consumers: 0, leader: None };
+            let partitions = (0..resource.spec.partitions).map(partition).collect();
+            let bytes = weight(&TopicView { partitions, ..topic_view(&topic(&spec)) });
+            assert!((bytes..bytes + 2 * FOR_EACH).contains(&allowance(&resource)), "{fields}");
+        }
     }
 }
