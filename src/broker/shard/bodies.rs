@@ -7,6 +7,14 @@ use ferrymq_queue::{OpenedEntry, Place, QueueId, ShardMachine};
 
 /// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone.
 const BUDGET: usize = 2 << 20;
+/// From so many bytes on an entry is not copied: no more than two such are kept.
+const LARGE: usize = BUDGET / 2;
+
+/// An entry that may have come over a link, in memory of its own. It counts as its size, and would keep all of the buffer that it
+/// was read into.
+pub(super) fn detached(entry: Bytes) -> Bytes {
+    if entry.len() < LARGE { Bytes::copy_from_slice(&entry) } else { entry }
+}
 
 /// Entries of the log, by index. The one that came first goes first.
 #[derive(Debug, Default)]

@@ -12,7 +12,13 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::NodeId;
 
-use super::{Handed, Outlet, bodies::Bodies, doubt::Doubt, missed::Missed, unread::Unread};
+use super::{
+    Handed, Outlet,
+    bodies::{Bodies, detached},
+    doubt::Doubt,
+    missed::Missed,
+    unread::Unread,
+};
 
 /// Entries that are read ahead of a queue's consumers, at most.
 const READ_AHEAD_ENTRIES: usize = 16;
@@ -331,7 +337,7 @@ impl Lead {
         for (entry, bytes) in entries {
             if machine.needs(entry) {
                 // In one that is nowhere there is nothing.
-                self.bodies.insert(entry, bytes.unwrap_or_default());
+                self.bodies.insert(entry, detached(bytes.unwrap_or_default()));
                 // At once: the next one may take its place in memory. Nothing else is read before all of these are.
                 self.hand_out(shard, id, machine, outlet);
                 // An entry may have messages of thousands of queues: each would have it read again.

@@ -20,7 +20,10 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::{Replica, ShardState, bodies::Bodies};
+use super::{
+    Replica, ShardState,
+    bodies::{Bodies, detached},
+};
 
 /// Bytes of the messages of one answer; one bigger message may be, alone.
 const BATCH_BYTES: u64 = 256 << 10;
@@ -138,7 +141,7 @@ impl Logs {
             }
             tail.changes.send_replace(());
             if machine.needs(entry) && !self.recent.has(entry) {
-                self.recent.insert(entry, command.clone());
+                self.recent.insert(entry, detached(command.clone()));
             }
         }
         self.unmade.retain(|queue| {
@@ -357,5 +360,27 @@ mod tests {
         let batch = LogBatch { messages: vec![(7, Bytes::from_static(b"seven")), (9, Bytes::new())] };
         assert_eq!(LogBatch::decode(batch.encode()), Ok(batch));
         assert!(LogBatch::decode(Bytes::from_static(&[1, 2])).is_err());
+    }
+
+    #[test]
+    fn a_small_entry_of_a_log_that_is_read_keeps_nothing_of_what_it_came_with() {
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"small"),
+        };
+        let (mut logs, mut machine) = (Logs::default(), ShardMachine::new(None));
+        let _changes = logs.changes(LOG, &machine).unwrap();
+        let (mut writer, mut buffer) = (CommandWriter::default(), BytesMut::with_capacity(64 << 10));
+        writer.create(LOG);
+        writer.enqueue(LOG, &message);
+        encode_request(&Request { node: 1, session: 1, sequence: 1, commands: writer.take() }, &mut buffer);
+        let (command, mut effects) = (buffer.freeze(), Effects::default());
+        machine.apply(Moment { entry: 1, term: 1, time: 1 }, command.clone(), &mut effects);
+        logs.follow(1, &command, &effects, &machine);
+        drop(effects);
+        assert!(logs.recent.message(&machine, LOG, Place { entry: 1, ordinal: 0 }).is_some());
+        assert!(command.is_unique());
     }
 }

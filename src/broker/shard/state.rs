@@ -463,6 +463,8 @@ impl Machine for ShardState {
         if let Some(lead) = &mut self.lead {
             lead.bodies.forget(&effects.freed);
             if self.machine.needs(at.index) {
+                // What an earlier leader wrote may have come over a link.
+                let command = if at.term == lead.term { command } else { super::bodies::detached(command) };
                 lead.bodies.insert(at.index, command);
             }
             for queue in lead.follow(&effects.happened, &self.machine, &*self.outlet) {
