@@ -322,6 +322,9 @@ pub fn only_published(entry: Bytes) -> Bytes {
     out.freeze()
 }
 
+/// A writer does not keep the buffer from which more than so many bytes were taken at once.
+const LARGE_BYTES: usize = 1 << 20;
+
 /// Puts commands one after the other into a request's bytes.
 #[derive(Debug, Default)]
 pub struct CommandWriter {
@@ -460,7 +463,12 @@ impl CommandWriter {
     /// The commands that were there when there were so many bytes; those that came since stay.
     pub fn take_first(&mut self, bytes: usize) -> Bytes {
         self.settled = 0;
-        self.out.split_to(bytes.min(self.out.len())).freeze()
+        let taken = self.out.split_to(bytes.min(self.out.len())).freeze();
+        // The rest would keep all of that memory for good, even an empty one. A large rest is not copied: the buffer goes with it.
+        if taken.len() > LARGE_BYTES && self.out.len() <= LARGE_BYTES {
+            self.out = BytesMut::from(&self.out[..]);
+        }
+        taken
     }
 
     fn head(&mut self, kind: u8, queue: QueueId) {
@@ -548,5 +556,23 @@ mod tests {
         let earlier = Outcome::Earlier { than: 9 };
         let outcomes = [Outcome::Applied, Outcome::OutOfOrder { expected: 7 }, missed, earlier, Outcome::Applied];
         assert_eq!(decode_outcomes(encode_outcomes(&outcomes)), Ok(outcomes.to_vec()));
+    }
+
+    #[test]
+    fn a_writer_keeps_its_buffer_unless_a_large_command_was_taken() {
+        for (first, rest, is_kept) in [
+            (1024, 0, true),
+            (2 * LARGE_BYTES, 0, false),
+            (2 * LARGE_BYTES, 9, false),
+            (2 * LARGE_BYTES, 2 * LARGE_BYTES, true),
+        ] {
+            let mut writer = CommandWriter::default();
+            writer.out.put_bytes(1, first);
+            writer.out.put_bytes(2, rest);
+            let taken = writer.take_first(first);
+            assert_eq!((taken.len(), !taken.is_unique()), (first, is_kept));
+            assert_eq!(writer.take(), vec![2_u8; rest]);
+            assert_eq!(!taken.is_unique(), first < LARGE_BYTES);
+        }
     }
 }
