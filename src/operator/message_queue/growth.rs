@@ -23,8 +23,14 @@ const PENDING: &str = "FileSystemResizePending";
 /// The conditions of a claim that say why it has not grown; the most telling first.
 const HINDRANCES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", PENDING];
 
-/// How it is with the volumes that are not as big as they are to be; nothing where all are.
-pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Trouble> {
+/// How it is with the volumes that are not as big as they are to be; nothing where all are. `no_start` is why a
+/// broker that is stopped would stay away.
+pub(super) fn trouble(
+    cluster: &Cluster,
+    observed: &Observed,
+    no_start: Option<&Trouble>,
+    now: Timestamp,
+) -> Option<Trouble> {
     let size = volumes::wanted(cluster, observed);
     let growing = volumes::growing(&size, observed);
     let mut small = volumes::too_small(&size, observed);
@@ -34,7 +40,8 @@ pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) ->
     }
     let name = |ordinal: &u32| names::claim(&cluster.name, *ordinal);
     let mut message = format!("{} grow to {}", small.iter().map(name).collect::<Vec<_>>().join(", "), size.text);
-    let hindered = growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, now)?)));
+    let hindered =
+        growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, no_start, now)?)));
     // Of several, one that is behind may be the only one that can be restarted.
     match hindered.min_by_key(|(ordinal, it)| (it.advice.is_none(), !can_be_stopped(observed, **ordinal))) {
         Some((ordinal, Hindrance { said, advice: Some(advice) })) => {
@@ -57,7 +64,13 @@ struct Hindrance {
     advice: Option<String>,
 }
 
-fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<Hindrance> {
+fn hindrance(
+    cluster: &Cluster,
+    observed: &Observed,
+    ordinal: u32,
+    no_start: Option<&Trouble>,
+    now: Timestamp,
+) -> Option<Hindrance> {
     // A size in between is no help: no claim is told to ask for less.
     const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or put storage.size or \
                            storage.autoGrow.limit back to what the volume has";
@@ -75,7 +88,7 @@ fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestam
     let condition = condition?;
     let lasts = condition.last_transition_time.as_ref().is_some_and(|since| now.duration_since(since.0) > GROWS_WITHIN);
     let advice = if condition.type_ == PENDING {
-        observed.node(ordinal).map(|_| how_to_mount_anew(cluster, observed, ordinal))
+        observed.node(ordinal).map(|_| how_to_mount_anew(cluster, observed, ordinal, no_start))
     } else {
         Some(STORAGE.to_owned())
     };
@@ -84,11 +97,13 @@ fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestam
 
 /// What a person is to do for a file system that waits. The operator restarts no broker that serves while a shard is behind, and
 /// that may be for want of this very room: a new volume has the size of the StatefulSet's template, whatever the others have.
-fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
+fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32, no_start: Option<&Trouble>) -> String {
     const WAITS: &str = "its file system may grow only when it is mounted anew";
     const BEHIND: &str = "and restarts wait until every shard is in sync, which may need that room";
     let pod = names::pod(&cluster.name, ordinal);
-    if observed.view.iter().flat_map(|view| &view.shards).all(|shard| shard.healthy) {
+    if let Some(first) = no_start {
+        format!("{WAITS}, but see to this first: {}", first.message)
+    } else if observed.view.iter().flat_map(|view| &view.shards).all(|shard| shard.healthy) {
         format!(
             "{WAITS}: to have the brokers restarted one after the other, change an annotation in \
              spec.podTemplate.annotations"
@@ -122,7 +137,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, plan, rolling, shard, view},
-        message_queue::{act::Done, forming::Forming, plan::Plan, verdict},
+        message_queue::{act::Done, archive_claims::Unusable, forming::Forming, plan::Plan, verdict},
     };
 
     const SPEC: &str = "{replicas: 3, storage: {size: 2Gi}}";
@@ -148,7 +163,7 @@ mod tests {
     }
 
     fn told(observed: &Observed, now: &str) -> Trouble {
-        trouble(&cluster(SPEC), observed, now.parse().unwrap()).unwrap()
+        trouble(&cluster(SPEC), observed, None, now.parse().unwrap()).unwrap()
     }
 
     fn says(observed: &Observed, kind: ConditionType) -> (Reason, String) {
@@ -197,6 +212,30 @@ mod tests {
         for needed in [stops, observed] {
             let message = told(&needed, LATE).message;
             assert!(message.contains("shards may pause") && !message.contains("kubectl"), "{message}");
+        }
+    }
+
+    #[test]
+    fn nobody_is_told_to_delete_a_pod_that_would_lack_the_claim_of_an_archive() {
+        let cluster = cluster("{replicas: 3, storage: {size: 2Gi}, backup: {destination: {volumeClaim: {name: a}}}}");
+        let plan = Plan { forming: Forming::Done, kept: None, ..plan(&cluster) };
+        let mut waits = with_condition(PENDING);
+        waits.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 3])]));
+        let mut goes = growing(json!({}));
+        goes.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]));
+        goes.claims.get_mut(&1).unwrap().metadata.deletion_timestamp = serde_json::from_value(json!(EARLY)).unwrap();
+        let mut strange = rolling(["new", "new", "new"]);
+        strange.strangers.extend([0_u32]);
+        for (case, mut observed) in [("waits", waits), ("goes", goes), ("strange", strange)] {
+            let advises = |observed: &Observed| {
+                let verdicts = verdict::judge(&cluster, observed, &plan, &Done::default(), None);
+                verdicts
+                    .iter()
+                    .any(|it| it.message.contains("kubectl delete pod") || it.message.contains("delete the pod"))
+            };
+            assert!(advises(&observed), "{case}");
+            observed.unusable_claims.insert("a".to_owned(), Unusable::Terminating);
+            assert!(!advises(&observed), "{case}");
         }
     }
 
