@@ -165,12 +165,17 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     }
 }
 
-/// The pods that have all labels of this one: those that restore a backup of its cluster. As the API server has them now.
+/// The pods that restore a backup of the same cluster as this one. As the API server has them now.
 async fn alike(api: &Api<Pod>, pod: &Pod) -> Result<Vec<Pod>, ReconcileError> {
-    let labels: Vec<String> = pod.labels().iter().map(|(key, value)| format!("{key}={value}")).collect();
-    let listed = api.list(&ListParams::default().labels(&labels.join(","))).await;
+    let listed = api.list(&ListParams::default().labels(&selector(pod))).await;
     let what = "the pods that restore backups".to_owned();
     Ok(listed.map_err(|source| ReconcileError::Read { what, source })?.items)
+}
+
+/// The operator's own labels of a pod. Those of its identity come from the spec, which may have changed since another was made.
+fn selector(pod: &Pod) -> String {
+    let own = pod.labels().iter().filter(|(key, _)| key.starts_with("app.kubernetes.io/"));
+    own.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
 /// Whether a pod should be gone long since, and may stay for ever: it finds no machine, that is lost, or no backup looks after it.
@@ -347,6 +352,22 @@ mod tests {
         assert_eq!(["16:00", "17:05"].map(|now| is_left(&late, at(now))), [false, true]);
         late.status = pod(json!({"phase": "Pending"})).status;
         assert_eq!(["06:55", "07:05"].map(|now| is_left(&late, at(now))), [false, true]);
+    }
+
+    #[test]
+    fn the_pods_of_a_cluster_are_found_whatever_identity_they_were_given() {
+        let backup = json!({"apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "metadata": {"name": "nightly"},
+            "spec": {"cluster": "orders"}});
+        let backup: Backup = serde_json::from_value(backup).unwrap();
+        let cluster = crate::fixture::cluster(
+            "{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: backups}}}, \
+             podTemplate: {labels: {aadpodidbinding: archivist}}}",
+        );
+        assert_eq!(
+            selector(&verification_pod(&cluster, &backup, "ferrymq:1", None).unwrap()),
+            "app.kubernetes.io/instance=orders,app.kubernetes.io/managed-by=ferrymq-operator,\
+             app.kubernetes.io/name=ferrymq-verification"
+        );
     }
 
     #[test]
