@@ -270,14 +270,17 @@ impl Holds {
         self.queues.values().filter(|held| held.shard == shard).map(|held| held.messages.len()).sum()
     }
 
-    /// What is held of a shard.
+    /// What is held of a shard. Each consumer's is in order, so that a part of it lies on few pages of the leader's tables.
     pub(super) fn of_shard(&self, shard: u32) -> Vec<HeldBy> {
         let mut all = Vec::new();
         for (queue, held) in self.queues.iter().filter(|(_, held)| held.shard == shard) {
             let mut by_consumer: HashMap<u64, Vec<Claimed>> = HashMap::new();
-            for (message, hold) in &held.messages {
+            let mut messages: Vec<(u64, &Hold)> =
+                held.messages.iter().map(|(message, hold)| (*message, hold)).collect();
+            messages.sort_unstable_by_key(|(message, _)| *message);
+            for (message, hold) in messages {
                 let given_back = hold.settling == Some(Settlement::Requeue);
-                let claimed = Claimed { holding: hold.holding(*message), given_back };
+                let claimed = Claimed { holding: hold.holding(message), given_back };
                 let of_consumer = by_consumer.entry(hold.consumer).or_default();
                 of_consumer.push(claimed);
                 if of_consumer.len() == CLAIMED_TOGETHER {
@@ -335,6 +338,14 @@ mod tests {
         let mut parts: Vec<usize> = holds.of_shard(1).iter().map(|(_, _, claimed)| claimed.len()).collect();
         parts.sort_unstable();
         assert_eq!((parts, holds.count(1)), (vec![1, CLAIMED_TOGETHER, CLAIMED_TOGETHER], messages));
+    }
+
+    #[test]
+    fn what_one_holds_is_claimed_in_order_through_all_parts() {
+        let (mut holds, messages) = (Holds::default(), 1..=CLAIMED_TOGETHER as u64 + 100);
+        holds.hold((1, QUEUE), messages.clone().map(holding), 7, 1);
+        let claimed = holds.of_shard(1).into_iter().flat_map(|(_, _, claimed)| claimed);
+        assert!(claimed.map(|claimed| claimed.holding.message).eq(messages));
     }
 
     #[test]

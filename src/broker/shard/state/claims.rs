@@ -8,7 +8,7 @@ use ferrymq_replication::NodeId;
 
 use super::{Lost, ShardState, consumer_of, find};
 use crate::{
-    link::{Claims, HeldBy},
+    link::{Claimed, Claims, HeldBy},
     shard::{doubt::missing, lead::Lead},
 };
 
@@ -63,10 +63,12 @@ impl ShardState {
         if let Some(was_unheard) = lead.unheard.get_mut(&node) {
             *was_unheard = false;
         }
-        for (queue, consumer, held) in held {
+        for (queue, held) in in_order(held) {
             let Some((id, queue)) = find(&self.machine, queue) else { continue };
-            let (key, handout) = (ConsumerKey { node, consumer }, lead.handout_for(node, id));
-            held.iter().for_each(|claimed| handout.claim(queue, key, claimed.holding, claimed.given_back));
+            let handout = lead.handout_for(node, id);
+            for (consumer, claimed) in held {
+                handout.claim(queue, ConsumerKey { node, consumer }, claimed.holding, claimed.given_back);
+            }
         }
     }
 
@@ -110,5 +112,33 @@ impl ShardState {
         let mut all = self.hand_out_all();
         all.push(lost);
         all
+    }
+}
+
+/// What is held and by which consumer, by queue and in the order of the messages: else each can cost the read of a page. Consumers
+/// take turns at a queue, and an earlier version tells in any order.
+fn in_order(held: Vec<HeldBy>) -> BTreeMap<u64, Vec<(u64, Claimed)>> {
+    let mut queues: BTreeMap<u64, Vec<(u64, Claimed)>> = BTreeMap::new();
+    for (queue, consumer, held) in held {
+        queues.entry(queue).or_default().extend(held.into_iter().map(|claimed| (consumer, claimed)));
+    }
+    for held in queues.values_mut() {
+        held.sort_by_key(|(_, claimed)| claimed.holding.message);
+    }
+    queues
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_queue::Holding;
+
+    use super::*;
+
+    #[test]
+    fn what_is_told_is_looked_up_in_the_order_of_each_queue_whoever_holds_it() {
+        let of = |message| Claimed { holding: Holding { message, returns: 0 }, given_back: false };
+        let told = vec![(1, 7, vec![of(3), of(1)]), (2, 9, vec![of(1)]), (1, 8, vec![of(2)])];
+        let ordered = [(1, vec![(7, of(1)), (8, of(2)), (7, of(3))]), (2, vec![(9, of(1))])];
+        assert_eq!(in_order(told), BTreeMap::from(ordered));
     }
 }
