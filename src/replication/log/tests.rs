@@ -101,45 +101,39 @@ async fn a_state_that_is_installed_late_leaves_no_mark_behind_that_of_what_was_f
     assert!(log.begin_after(log_id(1, 100)).await.is_err());
 }
 
+/// The store of that disk, with segments that a few entries fill.
+fn store_on(disk: &SimulatedDisk) -> crate::Store {
+    let options = Options { segment_bytes: 4096, ..Options::default() };
+    crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
+}
+
 #[tokio::test]
 async fn entries_that_come_in_late_are_not_found_behind_what_was_forgotten() {
     let disk = SimulatedDisk::new(1);
-    let open = || {
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
-    };
-    let store = open();
+    let store = store_on(&disk);
     let log = store.log(1).unwrap();
     log.forget().await.unwrap();
     assert!(log.keep(vec![(1, Bytes::from_static(b"too late"))]).await.is_err());
     store.close();
-    assert!(!open().holds(1), "a snapshot that was not removed yet would stay, without its entries");
+    assert!(!store_on(&disk).holds(1), "a snapshot that was not removed yet would stay, without its entries");
 }
 
 #[tokio::test]
 async fn what_was_kept_and_is_forgotten_holds_no_segment_then_or_after_a_start() {
     let disk = SimulatedDisk::new(1);
-    let open = || {
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
-    };
-    let store = open();
+    let store = store_on(&disk);
     let log = store.log(1).unwrap();
     log.keep(vec![(1, Bytes::from_static(b"moved away"))]).await.unwrap();
     log.forget().await.unwrap();
     assert_eq!(live_records(&log.journal), 1, "the mark");
     store.close();
-    assert_eq!(live_records(&open().log(1).unwrap().journal), 1, "the mark");
+    assert_eq!(live_records(&store_on(&disk).log(1).unwrap().journal), 1, "the mark");
 }
 
 #[tokio::test]
 async fn a_start_releases_what_was_written_again_as_the_process_before_it_did() {
     let disk = SimulatedDisk::new(1);
-    let open = || {
-        let options = Options { segment_bytes: 4096, ..Options::default() };
-        crate::Store::open(Arc::new(disk.clone()), "/data".into(), options).unwrap()
-    };
-    let store = open();
+    let store = store_on(&disk);
     let log = store.log(1).unwrap();
     // The first entry is written once, and holds all segments.
     for first in [1, 2, 2, 5] {
@@ -148,7 +142,7 @@ async fn a_start_releases_what_was_written_again_as_the_process_before_it_did() 
     let before = store.journal().segments();
     assert!(before.len() > 2 && live_records(store.journal()) == 9);
     store.close();
-    assert_eq!(open().journal().segments(), before);
+    assert_eq!(store_on(&disk).journal().segments(), before);
 }
 
 #[tokio::test]
@@ -220,8 +214,7 @@ impl Machine for ReadAtOnce {
 
 #[tokio::test]
 async fn who_reads_by_a_state_that_has_just_come_gets_no_entry_that_was_never_committed() {
-    let options = Options { segment_bytes: 4096, ..Options::default() };
-    let store = crate::Store::open(Arc::new(SimulatedDisk::new(1)), "/data".into(), options).unwrap();
+    let store = store_on(&SimulatedDisk::new(1));
     let (log, file) = (store.log(1).unwrap(), store.snapshot(1));
     let machine = Arc::new(Mutex::new(ReadAtOnce { log: log.clone(), read: None }));
     let mut host = Host::new(machine.clone(), log.clone(), file.clone(), store.pages()).unwrap();
