@@ -1,6 +1,6 @@
 //! Rows by key.
 
-use std::{cell::Cell, collections::VecDeque, fmt, sync::Arc};
+use std::{cell::Cell, collections::VecDeque, fmt, ops::RangeInclusive, sync::Arc};
 
 use crate::{PageStore, Row, Sizes, page::Page};
 
@@ -288,15 +288,30 @@ impl<R: Row> Table<R> {
     }
 
     /// Keeps only the rows of which this is true.
-    pub fn retain(&mut self, mut is: impl FnMut(&R) -> bool) {
+    pub fn retain(&mut self, is: impl FnMut(&R) -> bool) {
+        self.retain_among(0..=u64::MAX, is);
+    }
+
+    /// The same for the rows with these keys; all others stay. Pages that are empty then go together: each that goes by itself moves
+    /// all on one side of it, which is megabytes in the middle of a long table.
+    pub fn retain_among(&mut self, keys: RangeInclusive<u64>, mut is: impl FnMut(&R) -> bool) {
+        let mut stays = |row: &R| !keys.contains(&row.key()) || is(row);
+        let end = self.pages.partition_point(|page| page.first.key() <= *keys.end());
+        let first = self.pages.partition_point(|page| page.first.key() <= *keys.start()).min(end).saturating_sub(1);
         self.looked.take();
-        self.opened.clear();
-        let store = self.store.as_ref();
-        self.pages.retain_mut(|page| {
-            page.open().retain(&mut is);
-            page.pack(store)
-        });
-        self.last.retain(is);
+        let mut empty_from = first;
+        for at in first..end {
+            let Some(page) = self.pages.get_mut(at) else { break };
+            let key = page.first.key();
+            self.opened.retain(|opened| *opened != key);
+            page.open().retain(&mut stays);
+            if page.pack(self.store.as_ref()) {
+                self.pages.swap(empty_from, at);
+                empty_from += 1;
+            }
+        }
+        self.pages.drain(empty_from..end);
+        self.last.retain(stays);
         self.voids = self.last.iter().filter(|row| row.is_void()).count();
         self.shrink();
     }

@@ -1,6 +1,6 @@
 //! Entries that the log has purged and the machine needs: where they lie, and what of them lies in each segment.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use ferrymq_journal::Position;
 use ferrymq_pages::{PageStore, Row, Table, Unpacker, put_number, put_signed};
@@ -90,11 +90,16 @@ impl KeptEntries {
         Some(before)
     }
 
-    /// Keeps only those that are needed; tells where each of the others was. One by one: after a start these are all that lie in
-    /// the journal and are of no use, which may be hundreds of millions.
-    pub(crate) fn retain(&mut self, needs: impl Fn(u64) -> bool, mut dead: impl FnMut(Position)) {
+    /// Keeps of these only those that are needed; tells where each of the others was. One by one: after a start those are all that
+    /// lie in the journal and are of no use, which may be hundreds of millions.
+    pub(crate) fn retain(
+        &mut self,
+        among: RangeInclusive<u64>,
+        needs: impl Fn(u64) -> bool,
+        mut dead: impl FnMut(Position),
+    ) {
         let Self { rows, segments, counted } = self;
-        rows.retain(|kept| {
+        rows.retain_among(among, |kept| {
             let needed = needs(kept.index);
             if !needed {
                 went(segments, counted, kept.index, kept.position);
@@ -264,7 +269,7 @@ mod tests {
         for first in [0, 20] {
             kept.insert(first, 1, at(first, 40));
             kept.remove(first + 1);
-            kept.retain(|index| index != first + 2, |_| ());
+            kept.retain(0..=u64::MAX, |index| index != first + 2, |_| ());
         }
         assert_eq!(kept.length_from(20), 9_998_000 - 260);
         assert_eq!(kept.length_from(0), 10_000_000 - 520);
@@ -284,7 +289,7 @@ mod tests {
         assert_eq!(kept.insert(1, 1, at(9, 64)), Some(at(0, 144)));
         assert_eq!((kept.remove(2), kept.remove(2)), (Some(at(0, 288)), None));
         let mut dead = Vec::new();
-        kept.retain(|index| index != 3, |position| dead.push(position));
+        kept.retain(2..=3, |index| index != 3, |position| dead.push(position));
         assert_eq!(dead, [at(0, 432)]);
         assert_eq!((kept.before(1), kept.bytes_from(0)), (None, 8 * record));
         assert_eq!(kept.find(1), Some((1, at(9, 64))));

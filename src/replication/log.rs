@@ -19,6 +19,7 @@ mod tests;
 
 use std::{
     io,
+    ops::Range,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -114,7 +115,8 @@ impl GroupLog {
     pub(crate) fn serve(&self, machine: Box<dyn Needs>, applied: u64) {
         // Only the first, as there is one machine.
         let _ = self.machine.set(machine);
-        self.index().sweep(|index| index <= applied && self.needs(index), |dead| self.journal.release(dead));
+        let needs = |index: u64| index <= applied && self.needs(index);
+        self.index().sweep(0..=u64::MAX, needs, |dead| self.journal.release(dead));
     }
 
     fn needs(&self, index: u64) -> bool {
@@ -185,16 +187,27 @@ impl GroupLog {
     /// Entries from this one on are kept whole; those before it only where the machine needs them. Blocks.
     pub(crate) fn hold_from(&self, first: u64) {
         let before = self.held_from.fetch_max(first, Ordering::AcqRel);
-        let mut from = before;
-        while from < first {
+        self.free_unneeded_among(before..first);
+    }
+
+    /// Lets go of those of these entries that are kept and not needed. Some at a time, and the log is not locked while the machine
+    /// is asked: they may be tens of millions, and threads that serve wait for that lock. Blocks.
+    fn free_unneeded_among(&self, entries: Range<u64>) {
+        let mut from = entries.start;
+        while from < entries.end {
             let some: Vec<u64> = {
                 let index = self.index();
-                let held = index.kept_from(from).map(|(entry, _)| entry).take_while(|entry| *entry < first);
-                held.take(LET_GO_AT_A_TIME).collect()
+                let kept = index.kept_from(from).map(|(entry, _)| entry).take_while(|entry| *entry < entries.end);
+                kept.take(LET_GO_AT_A_TIME).collect()
             };
             let Some(last) = some.last() else { break };
             from = last + 1;
-            self.free_unneeded(&some);
+            let gone: Vec<u64> = some.into_iter().filter(|entry| !self.needs(*entry)).collect();
+            let (Some(first), Some(last)) = (gone.first(), gone.last()) else { continue };
+            let mut dead = Vec::new();
+            let stays = |entry: u64| gone.binary_search(&entry).is_err();
+            self.index().sweep(*first..=*last, stays, |position| dead.push(position));
+            self.release(dead);
         }
     }
 
@@ -266,9 +279,9 @@ impl GroupLog {
     }
 
     /// The machine has another state now, that of a snapshot: keeps what it needs. What is kept beyond it came in for the
-    /// next one.
+    /// next one. Blocks.
     pub(crate) fn sweep(&self) {
-        self.index().sweep(|index| self.needs(index), |dead| self.journal.release(dead));
+        self.free_unneeded_among(0..u64::MAX);
     }
 
     /// The index, where the log is used no more.

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
+    ops::RangeInclusive,
     sync::Arc,
 };
 
@@ -397,9 +398,9 @@ impl LogIndex {
         self.kept.remove(index)
     }
 
-    /// Keeps only what the machine needs. Tells of each record that is dead by that.
-    pub(crate) fn sweep(&mut self, needs: impl Fn(u64) -> bool, dead: impl FnMut(Position)) {
-        self.kept.retain(needs, dead);
+    /// Keeps of these entries only what the machine needs. Tells of each record that is dead by that.
+    pub(crate) fn sweep(&mut self, of: RangeInclusive<u64>, needs: impl Fn(u64) -> bool, dead: impl FnMut(Position)) {
+        self.kept.retain(of, needs, dead);
     }
 
     pub(crate) fn cut_from(&mut self, index: u64) -> Vec<Position> {

@@ -44,7 +44,7 @@ impl Logs {
             return;
         }
         // Where purged entries lie says nothing of that, and does not fit into memory.
-        log.sweep(|_| false, |_| ());
+        log.sweep(0..=u64::MAX, |_| false, |_| ());
         log.release_forgotten(|_| ());
     }
 }

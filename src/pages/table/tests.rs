@@ -85,6 +85,8 @@ enum Act {
     Close,
     /// Keeps keys that this does not divide.
     Retain(u64),
+    /// The same between about there and there; 1 leaves none.
+    RetainAmong(u16, u16, u64),
 }
 
 fn act() -> impl Strategy<Value = Act> {
@@ -98,6 +100,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => (0..4_usize).prop_map(Act::PageLast),
         1 => Just(Act::Close),
         1 => (2..9_u64).prop_map(Act::Retain),
+        2 => (any::<u16>(), any::<u16>(), 1..4_u64).prop_map(|(from, to, number)| Act::RetainAmong(from, to, number)),
     ]
 }
 
@@ -171,6 +174,11 @@ impl Both {
             Act::Retain(number) => {
                 self.table.retain(|row| row.key % number != 0);
                 self.map.retain(|key, _| key % number != 0);
+            }
+            Act::RetainAmong(from, to, number) => {
+                let keys = self.key(from)..=self.key(to);
+                self.map.retain(|key, _| !keys.contains(key) || !key.is_multiple_of(number));
+                self.table.retain_among(keys, |row| !row.key.is_multiple_of(number));
             }
         }
     }

@@ -73,7 +73,7 @@ impl GroupLog {
                 return Err(io::Error::other("it has a log already"));
             }
             // At once: no state needs it, and on a full disk the mark may need its space.
-            index.sweep(|_| false, |dead| self.journal.release(dead));
+            index.sweep(0..=u64::MAX, |_| false, |dead| self.journal.release(dead));
             let last = index.forgotten().unwrap_or(log_id(0, 0));
             let mark = self.write(self.mark(FORGET, last), tell)?;
             self.release_after(mark, index.marked_forgotten(last, mark));

@@ -69,6 +69,39 @@ async fn what_a_start_finds_of_no_use_is_let_go_of_as_it_is_found_and_not_gather
     assert_eq!(live_records(&journal), 0);
 }
 
+/// A machine that needs the entries with even indexes, and looks into the log whenever it is asked, as a thread that serves may.
+struct LookingIn(Arc<Mutex<LogIndex>>);
+
+impl Needs for LookingIn {
+    fn needs(&self, index: u64) -> bool {
+        let log = self.0.try_lock().expect("the log is not locked");
+        assert!(index < ENTRIES || log.position(1).is_none(), "all were gathered");
+        index.is_multiple_of(2)
+    }
+
+    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+        command
+    }
+
+    fn needed_bytes(&self) -> Option<(u64, u64)> {
+        None
+    }
+}
+
+#[tokio::test]
+async fn what_a_state_that_came_in_does_not_need_is_let_go_of_while_others_can_use_the_log() {
+    let disk = Arc::new(SimulatedDisk::new(1));
+    let options = Options { segment_bytes: 1 << 20, ..Options::default() };
+    let journal = Journal::open(disk, Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+    let log = GroupLog::new(1, journal.clone(), LogIndex::default(), u64::MAX, Failure::new());
+    log.serve(Box::new(LookingIn(log.index.clone())), 0);
+    log.keep((1..=ENTRIES).map(|index| (index, Bytes::from_static(b"consumed"))).collect()).await.unwrap();
+    log.sweep();
+    let kept: Vec<u64> = log.index().kept_from(0).map(|(entry, _)| entry).collect();
+    assert!(kept.into_iter().eq((2..=ENTRIES).step_by(2)));
+    assert_eq!(live_records(&journal), ENTRIES / 2);
+}
+
 /// A link that breaks takes the requests along that came by it.
 #[tokio::test]
 async fn what_comes_in_and_is_not_waited_for_holds_no_segment() {
