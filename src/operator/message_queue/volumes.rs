@@ -32,8 +32,15 @@ const RESERVED_BYTES: u64 = 128 << 20;
 /// A disk with less than this free is told of too, or grows, before publishers are held back.
 const LEAST_FREE_BYTES: u64 = 2 * RESERVED_BYTES;
 
-/// What the journal of an empty broker takes: the segment that is written, and the next one.
-const EMPTY_BYTES: u64 = 128 << 20;
+/// What the journal of a broker without messages can take: a segment that is too little to be cleaned, the one that is written, and
+/// the next one.
+const EMPTY_BYTES: u64 = 192 << 20;
+
+/// On a disk of no more than this, publishers can be held back for good though every queue is empty.
+const CRAMPED_BYTES: u64 = EMPTY_BYTES + RESERVED_BYTES;
+
+/// The least size that is sure to leave more than that: a file system takes up to 64 MiB of so small a volume.
+pub(super) const LEAST_SIZE_BYTES: u64 = 512 << 20;
 
 /// How big the volumes are to be: as the spec says, or as big as they have grown by themselves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,27 +105,40 @@ pub(super) fn room(capacity_bytes: u64) -> u64 {
     (capacity_bytes.saturating_mul(FITS_PERCENT) / 100).min(capacity_bytes.saturating_sub(RESERVED_BYTES))
 }
 
-/// Brokers whose disks are nearly full.
+/// Brokers whose disks are nearly full, or too small however little is on them.
 fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
     let disks = observed.brokers.keys().filter_map(|ordinal| Some((*ordinal, own_disk(observed, *ordinal)?)));
     disks.filter(|(_, disk)| {
         disk.used_bytes.saturating_mul(100) >= disk.capacity_bytes.saturating_mul(FILLING_PERCENT)
             || disk.capacity_bytes.saturating_sub(disk.used_bytes) < LEAST_FREE_BYTES
+            || is_cramped(disk)
     })
+}
+
+fn is_cramped(disk: &DiskUse) -> bool {
+    disk.capacity_bytes <= CRAMPED_BYTES
+}
+
+/// A broker whose disk is too small to work with, as a sentence that says what to do. It goes by the disk and not by the spec, as
+/// storage may give more than is asked for.
+fn cramped(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let (ordinal, disk) = filling(observed).find(|(_, disk)| is_cramped(disk))?;
+    let field = if cluster.storage.grow_limit.is_some() { "storage.autoGrow.limit" } else { "storage.size" };
+    Some(format!(
+        "the volume of {} is too small: its file system leaves {} MiB, and with {} MiB or less publishers are held back though \
+         every queue is empty; {field} must be {} or more",
+        names::pod(&cluster.name, ordinal),
+        disk.capacity_bytes >> 20,
+        CRAMPED_BYTES >> 20,
+        Size::of(LEAST_SIZE_BYTES).text
+    ))
 }
 
 /// Brokers whose disks are nearly full, as a sentence that says what to do.
 pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
     // To consume is no help there.
-    if let Some((ordinal, disk)) =
-        filling(observed).find(|(_, disk)| disk.capacity_bytes <= EMPTY_BYTES + RESERVED_BYTES)
-    {
-        let field = if cluster.storage.grow_limit.is_some() { "storage.autoGrow.limit" } else { "storage.size" };
-        return Some(format!(
-            "the volume of {} has {} MiB, too little for any message, and publishers are held back: raise {field} to 1Gi or more",
-            names::pod(&cluster.name, ordinal),
-            disk.capacity_bytes >> 20
-        ));
+    if let Some(cramped) = cramped(cluster, observed) {
+        return Some(cramped);
     }
     let advice = match cluster.storage.grow_limit {
         Some(_) => "raise storage.autoGrow.limit",
@@ -127,8 +147,11 @@ pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
     how_full(cluster, observed).map(|full| format!("{full}: {advice}, or see what is not consumed"))
 }
 
-/// Brokers whose disks are nearly full, as a sentence without advice.
+/// Brokers whose disks are nearly full, as a sentence without advice; or the one whose disk is too small.
 pub(super) fn how_full(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    if let Some(cramped) = cramped(cluster, observed) {
+        return Some(cramped);
+    }
     let full: Vec<String> = filling(observed)
         .map(|(ordinal, DiskUse { used_bytes, capacity_bytes })| {
             let percent = used_bytes.saturating_mul(100) / capacity_bytes.max(1);
@@ -327,11 +350,25 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_is_too_small_for_any_message_is_not_said_to_be_half_full() {
-        let mut observed = observed([("256Mi", "256Mi"); 3]);
-        with_disk(&mut observed, 1, 129, 230);
-        let sentence = fills(&cluster("{storage: {size: 256Mi}}"), &observed).unwrap();
-        assert!(sentence.starts_with("the volume of orders-1 has 230 MiB, too little for any message"), "{sentence}");
+    fn a_volume_on_which_publishers_can_wait_for_good_is_said_to_be_too_small_and_not_half_full() {
+        let cluster = cluster("{storage: {size: 384Mi}}");
+        let mut observed = observed([("384Mi", "384Mi"); 3]);
+        for (used, capacity) in [(129, 230), (193, 320), (0, 320)] {
+            with_disk(&mut observed, 1, used, capacity);
+            let sentence = fills(&cluster, &observed).unwrap();
+            assert!(sentence.starts_with("the volume of orders-1 is too small"), "{sentence}");
+            assert!(sentence.ends_with("storage.size must be 512Mi or more"), "{sentence}");
+            assert_eq!(how_full(&cluster, &observed), Some(sentence));
+        }
+        with_disk(&mut observed, 1, 193, 340);
+        assert!(fills(&cluster, &observed).unwrap().starts_with("the volume of orders-1 is 56 % full"));
+    }
+
+    #[test]
+    fn a_volume_that_is_too_small_grows_where_it_may_though_nothing_is_on_it() {
+        let mut observed = observed([("320Mi", "320Mi"); 3]);
+        with_disk(&mut observed, 0, 0, 300);
+        assert_eq!(wanted(&cluster("{storage: {size: 320Mi, autoGrow: {limit: 1Gi}}}"), &observed).text, "480Mi");
     }
 
     #[test]
