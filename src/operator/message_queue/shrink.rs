@@ -135,6 +135,10 @@ fn template_size(observed: &Observed) -> Option<u64> {
 
 /// Why smaller volumes cannot be.
 fn does_not_fit(cluster: &Cluster, observed: &Observed, size: &Size, large: &[u32]) -> Option<String> {
+    // What a file system takes of a small volume cannot be told from a large one. On disks that are shared no size counts.
+    if size.bytes < volumes::LEAST_SIZE_BYTES && large.iter().any(|it| volumes::own_disk(observed, *it).is_some()) {
+        return Some(volumes::below_least(size));
+    }
     let most = volumes::room(volumes::usable(size, observed));
     let full: Vec<String> = large
         .iter()
@@ -573,7 +577,9 @@ mod tests {
     fn no_volume_is_replaced_by_one_on_which_publishers_would_be_held_back() {
         let step =
             |size: &str| decide(&cluster(&format!("{{replicas: 3, storage: {{size: {size}}}}}")), &filled(3, 130)).step;
-        assert!(matches!(step("256Mi"), Step::TooFull { .. }), "half of it is free, and that is too little");
+        for size in ["256Mi", "320Mi", "384Mi"] {
+            assert!(matches!(step(size), Step::TooFull { why, .. } if why.ends_with("512Mi or more")), "{size}");
+        }
         assert_eq!(step("512Mi"), Step::Retemplate);
     }
 

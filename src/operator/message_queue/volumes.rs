@@ -134,6 +134,15 @@ fn cramped(cluster: &Cluster, observed: &Observed) -> Option<String> {
     ))
 }
 
+/// Why no volume is replaced by one of less than the least size.
+pub(super) fn below_least(size: &Size) -> String {
+    format!(
+        "volumes of {} can be too small, so that publishers are held back though every queue is empty; set storage.size to {} or more",
+        size.text,
+        Size::of(LEAST_SIZE_BYTES).text
+    )
+}
+
 /// Brokers whose disks are nearly full, as a sentence that says what to do.
 pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
     // To consume is no help there.
