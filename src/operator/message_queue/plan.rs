@@ -188,6 +188,11 @@ pub(crate) fn next(
         (forming, _) => forming,
     };
     let forming = set_aside::heed(cluster, recorded, &answers, forming);
+    // What was begun goes on. Volumes grow meanwhile, as while forming waits for anything else.
+    let forming = match (forming, volumes::no_room_to_form(cluster, observed)) {
+        (Forming::Record(_), Some(why)) if recorded.is_none() => Forming::Wait(why),
+        (forming, _) => forming,
+    };
     let size = volumes::wanted(cluster, observed);
     let mut scale = scale::decide(cluster, observed);
     // One that is emptied for a smaller volume gets a new pod too.

@@ -122,6 +122,9 @@ fn ready(
         (_, Some((reason, refused))) => {
             return not(*reason, format!("the cluster is not formed yet: {refused}"));
         }
+        (Forming::Wait(sentence), _) if volumes::no_room_to_form(cluster, observed).as_ref() == Some(sentence) => {
+            return not(Reason::VolumeFills, sentence.clone());
+        }
         (Forming::Wait(sentence), _) => return not(Reason::WaitingForBrokers, sentence.clone()),
         (Forming::Adopt(record), _) => {
             return not(Reason::Forming, format!("the volumes hold cluster {}, which goes on", record.cluster_id));
@@ -477,6 +480,9 @@ fn stalled(
     }
     if storage.reason == Reason::VolumeGrowthRefused {
         return verdict(kind, true, storage.reason, storage.message.clone());
+    }
+    if ready.reason == Reason::VolumeFills && storage.reason != Reason::VolumesGrowing {
+        return verdict(kind, true, ready.reason, ready.message.clone());
     }
     verdict(kind, false, Reason::NothingInTheWay, "nothing is in the way")
 }

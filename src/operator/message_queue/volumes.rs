@@ -134,6 +134,11 @@ fn cramped(cluster: &Cluster, observed: &Observed) -> Option<String> {
     ))
 }
 
+/// Why no cluster is formed on these volumes.
+pub(super) fn no_room_to_form(cluster: &Cluster, observed: &Observed) -> Option<String> {
+    cramped(cluster, observed).map(|cramped| format!("no cluster is formed, as {cramped}"))
+}
+
 /// Why no volume is replaced by one of less than the least size.
 pub(super) fn below_least(size: &Size) -> String {
     format!(

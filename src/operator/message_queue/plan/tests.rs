@@ -16,6 +16,7 @@ use crate::{
 mod all_stopped;
 mod restores;
 mod set_aside;
+mod small_volumes;
 mod taken_names;
 mod trials;
 mod unplaced;
