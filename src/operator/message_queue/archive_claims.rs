@@ -89,6 +89,11 @@ pub(super) fn trouble(cluster: &Cluster, kept: Option<&Recipe>, observed: &Obser
     Some(told(cluster, name, why, follows, &out))
 }
 
+/// Why nobody is to be told to stop a broker: the [`trouble`] of what was decided last, whatever the spec asks for by now.
+pub(super) fn no_start(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
+    trouble(cluster, Recipe::read(cluster, observed).as_ref(), observed)
+}
+
 /// Why pods stay made of what was decided `before`: the spec names a claim that cannot be counted on, and that this, or what served
 /// before it, does without. No broker would be restarted to try the new template, so nothing would put the old one back.
 pub(super) fn awaited(cluster: &Cluster, before: &Recipe, observed: &Observed) -> Option<Trouble> {

@@ -6,6 +6,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::{
     message_queue::{
+        archive_claims::no_start,
         dereference::Observed,
         majority,
         trouble::{Trouble, shortened},
@@ -23,14 +24,8 @@ const PENDING: &str = "FileSystemResizePending";
 /// The conditions of a claim that say why it has not grown; the most telling first.
 const HINDRANCES: [&str; 3] = ["ControllerResizeError", "NodeResizeError", PENDING];
 
-/// How it is with the volumes that are not as big as they are to be; nothing where all are. `no_start` is why a
-/// broker that is stopped would stay away.
-pub(super) fn trouble(
-    cluster: &Cluster,
-    observed: &Observed,
-    no_start: Option<&Trouble>,
-    now: Timestamp,
-) -> Option<Trouble> {
+/// How it is with the volumes that are not as big as they are to be; nothing where all are.
+pub(super) fn trouble(cluster: &Cluster, observed: &Observed, now: Timestamp) -> Option<Trouble> {
     let size = volumes::wanted(cluster, observed);
     let growing = volumes::growing(&size, observed);
     let mut small = volumes::too_small(&size, observed);
@@ -40,8 +35,7 @@ pub(super) fn trouble(
     }
     let name = |ordinal: &u32| names::claim(&cluster.name, *ordinal);
     let mut message = format!("{} grow to {}", small.iter().map(name).collect::<Vec<_>>().join(", "), size.text);
-    let hindered =
-        growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, no_start, now)?)));
+    let hindered = growing.iter().filter_map(|ordinal| Some((ordinal, hindrance(cluster, observed, *ordinal, now)?)));
     // Of several, one that is behind may be the only one that can be restarted.
     match hindered.min_by_key(|(ordinal, it)| (it.advice.is_none(), !can_be_stopped(observed, **ordinal))) {
         Some((ordinal, Hindrance { said, advice: Some(advice) })) => {
@@ -64,13 +58,7 @@ struct Hindrance {
     advice: Option<String>,
 }
 
-fn hindrance(
-    cluster: &Cluster,
-    observed: &Observed,
-    ordinal: u32,
-    no_start: Option<&Trouble>,
-    now: Timestamp,
-) -> Option<Hindrance> {
+fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<Hindrance> {
     // A size in between is no help: no claim is told to ask for less.
     const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or put storage.size or \
                            storage.autoGrow.limit back to what the volume has";
@@ -88,7 +76,7 @@ fn hindrance(
     let condition = condition?;
     let lasts = condition.last_transition_time.as_ref().is_some_and(|since| now.duration_since(since.0) > GROWS_WITHIN);
     let advice = if condition.type_ == PENDING {
-        observed.node(ordinal).map(|_| how_to_mount_anew(cluster, observed, ordinal, no_start))
+        observed.node(ordinal).map(|_| how_to_mount_anew(cluster, observed, ordinal))
     } else {
         Some(STORAGE.to_owned())
     };
@@ -97,11 +85,11 @@ fn hindrance(
 
 /// What a person is to do for a file system that waits. The operator restarts no broker that serves while a shard is behind, and
 /// that may be for want of this very room: a new volume has the size of the StatefulSet's template, whatever the others have.
-fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32, no_start: Option<&Trouble>) -> String {
+fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     const WAITS: &str = "its file system may grow only when it is mounted anew";
     const BEHIND: &str = "and restarts wait until every shard is in sync, which may need that room";
     let pod = names::pod(&cluster.name, ordinal);
-    if let Some(first) = no_start {
+    if let Some(first) = no_start(cluster, observed) {
         format!("{WAITS}, but see to this first: {}", first.message)
     } else if observed.view.iter().flat_map(|view| &view.shards).all(|shard| shard.healthy) {
         format!(
@@ -163,7 +151,7 @@ mod tests {
     }
 
     fn told(observed: &Observed, now: &str) -> Trouble {
-        trouble(&cluster(SPEC), observed, None, now.parse().unwrap()).unwrap()
+        trouble(&cluster(SPEC), observed, now.parse().unwrap()).unwrap()
     }
 
     fn says(observed: &Observed, kind: ConditionType) -> (Reason, String) {

@@ -163,7 +163,7 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     }
 }
 
-/// How a person gives up the volume of a broker.
+/// How a person gives up the volume of a broker. No machine has its pod, so this stops none, whether or not a new one can start.
 pub(super) fn command_to_give_up(cluster: &Cluster, ordinal: u32) -> String {
     let (claim, pod) = (names::claim(&cluster.name, ordinal), names::pod(&cluster.name, ordinal));
     format!("kubectl delete pvc/{claim} pod/{pod} --namespace {}", cluster.namespace)

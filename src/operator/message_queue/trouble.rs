@@ -9,8 +9,8 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
-        broker_reads::broker_container, dereference::Observed, machines, majority, plan::COMES_BACK_WITHIN, restart,
-        scale::is_emptied, volumes::is_bound,
+        archive_claims::no_start, broker_reads::broker_container, dereference::Observed, machines, majority,
+        plan::COMES_BACK_WITHIN, restart, scale::is_emptied, volumes::is_bound,
     },
     names,
 };
@@ -24,8 +24,8 @@ pub(crate) struct Trouble {
     pub(crate) stalls: bool,
 }
 
-/// What keeps brokers from running; the most telling first. `no_start` is why a broker that is stopped would stay away.
-pub(crate) fn of_pods(cluster: &Cluster, observed: &Observed, no_start: Option<&Trouble>) -> Vec<Trouble> {
+/// What keeps brokers from running; the most telling first.
+pub(crate) fn of_pods(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> {
     let mut troubles = Vec::new();
     if let Some(refusal) = &observed.pod_refusal {
         troubles.push(Trouble {
@@ -43,7 +43,7 @@ pub(crate) fn of_pods(cluster: &Cluster, observed: &Observed, no_start: Option<&
         let trouble = machines::trouble(cluster, observed, *ordinal);
         troubles.extend(trouble.or_else(|| of_container(&name, pod)).or_else(|| of_scheduling(&name, pod)));
     }
-    troubles.extend(of_strangers(cluster, observed, no_start));
+    troubles.extend(of_strangers(cluster, observed));
     troubles
 }
 
@@ -96,14 +96,14 @@ pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
 }
 
 /// Brokers that do not take the operator's token.
-fn of_strangers(cluster: &Cluster, observed: &Observed, no_start: Option<&Trouble>) -> Option<Trouble> {
+fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     if observed.strangers.is_empty() {
         return None;
     }
     let all: Vec<String> = observed.strangers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     let going = observed.strangers.iter().filter(|ordinal| restart::loses_volume(observed, **ordinal));
     let going: Vec<String> = going.map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
-    let advice = if let Some(first) = no_start {
+    let advice = if let Some(first) = no_start(cluster, observed) {
         format!("or see to this first: {}", first.message)
     } else if going.is_empty() {
         format!(
@@ -148,7 +148,7 @@ pub(crate) fn of_objects(observed: &Observed) -> Option<Trouble> {
 }
 
 /// Claims that somebody deleted, and that stay as long as their brokers run. One that is not bound has no volume to take along.
-pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed, no_start: Option<&Trouble>) -> Option<Trouble> {
+pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     let going = observed.claims.iter().filter(|(ordinal, claim)| {
         claim.metadata.deletion_timestamp.is_some()
             && is_bound(claim)
@@ -168,7 +168,9 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed, no_start: 
             "and {} has what no majority of the others has: do not stop it before that is consumed, or its mirrors are there",
             names::pod(&cluster.name, *needed)
         ),
-        None if no_start.is_some() => "so do not stop it while its new pod may lack the claim of an archive".to_owned(),
+        None if no_start(cluster, observed).is_some() => {
+            "so do not stop it while its new pod may lack the claim of an archive".to_owned()
+        }
         None if is_one_lost => {
             "so do not stop it before the broker whose volume is gone has one again, and is in sync".to_owned()
         }
@@ -323,7 +325,7 @@ mod tests {
     fn with_pod(status: serde_json::Value) -> Vec<Trouble> {
         let pod = serde_json::from_value(json!({"metadata": {"name": "orders-1"}, "status": status})).unwrap();
         let observed = Observed { pods: [(1, pod)].into(), ..Observed::default() };
-        of_pods(&cluster("{storage: {size: 1Gi}}"), &observed, None)
+        of_pods(&cluster("{storage: {size: 1Gi}}"), &observed)
     }
 
     fn with_claim(status: serde_json::Value, said: &str, complaint: bool) -> Vec<Trouble> {
@@ -406,18 +408,18 @@ mod tests {
     fn a_claim_that_somebody_deleted_is_told_with_the_command_that_ends_it() {
         let mut observed = rolling(["new", "new", "new"]);
         let cluster = cluster("{storage: {size: 1Gi}}");
-        assert_eq!(of_going_claims(&cluster, &observed, None), None);
+        assert_eq!(of_going_claims(&cluster, &observed), None);
         for ordinal in [1, 2] {
             let claim = json!({"metadata": {"name": format!("data-orders-{ordinal}"),
                 "deletionTimestamp": "2026-11-22T12:00:00Z", "finalizers": ["kubernetes.io/pvc-protection"]},
                 "status": {"phase": "Bound"}});
             observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());
         }
-        let trouble = of_going_claims(&cluster, &observed, None).unwrap();
+        let trouble = of_going_claims(&cluster, &observed).unwrap();
         assert!(trouble.message.starts_with("somebody deleted data-orders-1, data-orders-2: "), "{}", trouble.message);
         assert!(trouble.message.ends_with("kubectl delete pod/orders-1 --namespace shop"), "{}", trouble.message);
         observed.view = Some(view(vec![shard(1, &[2], &[2])]));
-        let message = of_going_claims(&cluster, &observed, None).unwrap().message;
+        let message = of_going_claims(&cluster, &observed).unwrap().message;
         assert!(message.contains("orders-1 has what no majority") && !message.contains("kubectl delete"), "{message}");
     }
 
@@ -428,10 +430,10 @@ mod tests {
         let deleted = || serde_json::from_value(json!("2026-11-22T12:00:00Z")).unwrap();
         observed.claims.get_mut(&2).unwrap().metadata.deletion_timestamp = deleted();
         observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
-        let message = of_going_claims(&cluster, &observed, None).unwrap().message;
+        let message = of_going_claims(&cluster, &observed).unwrap().message;
         assert!(message.contains("kubectl delete pod/orders-2"), "the first one keeps its volume: {message}");
         observed.claims.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted();
-        let message = of_going_claims(&cluster, &observed, None).unwrap().message;
+        let message = of_going_claims(&cluster, &observed).unwrap().message;
         assert!(message.contains("orders-2 has what no majority") && !message.contains("kubectl delete"), "{message}");
     }
 
@@ -475,7 +477,7 @@ mod tests {
     #[test]
     fn brokers_with_another_token_are_told() {
         let observed = Observed { strangers: vec![0, 2], ..Observed::default() };
-        let trouble = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed, None).remove(0);
+        let trouble = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0);
         assert_eq!((trouble.reason, trouble.stalls), (Reason::TokenUnknown, true));
         assert!(trouble.message.starts_with("orders-0, orders-2 do not know the token in Secret orders-token"));
         assert!(trouble.message.contains("kubectl delete pod orders-0 orders-2 --namespace"), "{}", trouble.message);
@@ -486,7 +488,7 @@ mod tests {
         let claim = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
         let claims = [(2, serde_json::from_value(claim).unwrap())].into();
         let observed = Observed { strangers: vec![0, 1, 2], claims, ..Observed::default() };
-        let message = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed, None).remove(0).message;
+        let message = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0).message;
         assert!(message.contains("deleted data-orders-2") && !message.contains("kubectl delete"), "{message}");
     }
 
@@ -498,7 +500,7 @@ mod tests {
             ),
             ..Observed::default()
         };
-        let trouble = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed, None).remove(0);
+        let trouble = of_pods(&cluster("{storage: {size: 1Gi}}"), &observed).remove(0);
         assert!(trouble.message.contains("exceeded quota: small"), "{}", trouble.message);
     }
 }

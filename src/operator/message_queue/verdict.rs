@@ -50,20 +50,18 @@ pub(crate) fn judge(
     formation: Option<&FormationRecord>,
 ) -> Vec<Verdict> {
     let of_claims = trouble::of_claims(cluster, observed);
-    let no_start = archive_claims::trouble(cluster, plan.kept.as_ref(), observed);
-    let mut troubles = trouble::of_pods(cluster, observed, no_start.as_ref());
+    let mut troubles = trouble::of_pods(cluster, observed);
     // What a volume lacks is why its pod is not placed: it is told first, where it will not come by itself.
     troubles.splice(0..0, of_claims.iter().filter(|trouble| trouble.stalls).cloned());
     let replication = replication(observed);
     let scale = scale(cluster, observed, plan, done);
     let awaited_claim = plan.kept.as_ref().and_then(|kept| archive_claims::awaited(cluster, kept, observed));
     let update = update(cluster, plan, done, formation, awaited_claim.as_ref());
-    let storage =
-        with_filling(storage(cluster, plan, done, observed, &of_claims, no_start.as_ref()), cluster, observed);
+    let storage = with_filling(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
-    let of_archives = no_start.or(awaited_claim);
+    let of_archives = archive_claims::trouble(cluster, plan.kept.as_ref(), observed).or(awaited_claim);
     let stalled = stalled(plan, done, &troubles, &ready, &update, &storage, of_archives);
     let object_going = trouble::of_objects(observed);
     let reconciling = reconciling(cluster, done, &ready, &stalled, [&scale, &storage, &update, &exposed], object_going);
@@ -294,18 +292,11 @@ fn scale(cluster: &Cluster, observed: &Observed, plan: &Plan, done: &Done) -> Ve
     verdict(kind, false, Reason::ScalingUp, message)
 }
 
-fn storage(
-    cluster: &Cluster,
-    plan: &Plan,
-    done: &Done,
-    observed: &Observed,
-    troubles: &[Trouble],
-    no_start: Option<&Trouble>,
-) -> Verdict {
+fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, troubles: &[Trouble]) -> Verdict {
     let kind = ConditionType::StorageReady;
     let worst = troubles.iter().find(|trouble| trouble.stalls).or_else(|| troubles.first());
     // No other condition says that a volume goes with its pod. That comes last in the message, as it may end with a command.
-    if let Some(going) = trouble::of_going_claims(cluster, observed, no_start) {
+    if let Some(going) = trouble::of_going_claims(cluster, observed) {
         let other = worst.map(|trouble| format!("{}; besides, ", trouble.message)).unwrap_or_default();
         return verdict(kind, false, going.reason, format!("{other}{}", going.message));
     }
@@ -320,7 +311,7 @@ fn storage(
     if let Some(why) = &done.growth_refused {
         return verdict(kind, false, Reason::VolumeGrowthRefused, why.clone());
     }
-    if let Some(growth) = growth::trouble(cluster, observed, no_start, Timestamp::now()) {
+    if let Some(growth) = growth::trouble(cluster, observed, Timestamp::now()) {
         return verdict(kind, false, growth.reason, growth.message);
     }
     if let Some(going_on) = shrink::progress(cluster, observed) {

@@ -36,6 +36,20 @@ fn no_broker_is_restarted_whose_new_pod_would_lack_the_claim_of_an_archive() {
 }
 
 #[test]
+fn nobody_is_told_to_delete_a_pod_before_pods_are_made_without_a_claim_that_was_taken_out_of_the_spec() {
+    let mut observed = serving(ARCHIVED, "new", Some(Unusable::Terminating));
+    observed.strangers.push(0);
+    let advises = |observed: &Observed| {
+        let plan = next_of(THREE, observed, "ferrymq:1");
+        let verdicts = judge(&cluster(THREE), observed, &plan, &Done::default(), None);
+        verdicts.iter().any(|it| it.message.contains("kubectl delete pod"))
+    };
+    assert!(!advises(&observed), "nothing is written yet, as where the cluster is paused");
+    carry_out(THREE, &next_of(THREE, &observed, "ferrymq:1"), &mut observed);
+    assert!(advises(&observed));
+}
+
+#[test]
 fn no_broker_is_emptied_for_a_smaller_volume_whose_new_pod_would_lack_the_claim_of_an_archive() {
     let step = |claim: Option<Unusable>| {
         let mut observed = serving(ARCHIVED, "new", claim);
