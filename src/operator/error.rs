@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use ferrymq_admin_api::{CallError, ClientError};
-use kube::core::Status;
 
 use crate::backoff;
 
@@ -87,34 +86,36 @@ pub(crate) enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// What the API server said, where it was reached.
-    fn answer(&self) -> Option<&Status> {
+    /// How a call of the API server failed, where it is that.
+    fn of_call(&self) -> Option<&kube::Error> {
         match self {
-            Self::Read { source, .. } | Self::Write { source, .. } | Self::Status { source, .. } => match source {
-                kube::Error::Api(status) => Some(status),
-                _ => None,
-            },
+            Self::Read { source, .. } | Self::Write { source, .. } | Self::Status { source, .. } => Some(source),
             _ => None,
         }
     }
 
     /// Somebody else wrote at the same time: nothing is wrong, the next reconcile sees what they wrote.
     pub(crate) fn is_conflict(&self) -> bool {
-        self.answer().is_some_and(|status| status.code == 409)
+        self.of_call().is_some_and(is_conflict)
     }
 
     /// How long to wait before it is tried again, after so many failures in a row.
     pub(crate) fn pause(&self, failures: u32) -> Duration {
         let first = if self.is_conflict() { Duration::from_millis(100) } else { Duration::from_secs(1) };
-        let asked_for = match self {
-            Self::Overwritten { again, .. } => Some(*again),
-            _ => self
-                .answer()
-                .and_then(|status| status.details.as_ref())
-                .map(|details| Duration::from_secs(details.retry_after_seconds.into())),
+        let asked_for = match (self, self.of_call()) {
+            (Self::Overwritten { again, .. }, _) => Some(*again),
+            (_, Some(kube::Error::Api(status))) => {
+                status.details.as_ref().map(|details| Duration::from_secs(details.retry_after_seconds.into()))
+            }
+            _ => None,
         };
         backoff::pause(failures, first, asked_for)
     }
+}
+
+/// Whether an object was written since it was read, or is there already where it was to be made.
+pub(crate) fn is_conflict(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 409)
 }
 
 /// An error with all its causes, on one line.

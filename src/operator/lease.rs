@@ -15,7 +15,10 @@ use k8s_openapi::{
 use kube::{Api, Client, api::PostParams};
 use tokio::time::Instant;
 
-use crate::{error::OperatorError, settings::LeaseSettings};
+use crate::{
+    error::{OperatorError, is_conflict},
+    settings::LeaseSettings,
+};
 
 /// How long a Lease is respected that is not renewed.
 const LASTS: Duration = Duration::from_secs(30);
@@ -114,6 +117,7 @@ impl Election {
                 Ok(Ok(false)) => return None,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, lease = %self.settings.name, "the Lease was not renewed");
+                    // That does not say who has it: a label may have changed, or a renewal may have come through late.
                     if is_conflict(&error) {
                         pause = AFTER_CONFLICT;
                     }
@@ -181,12 +185,6 @@ impl Election {
             ..before.unwrap_or_default()
         }
     }
-}
-
-/// Whether the Lease was written since it was read. That does not say who has it: a label may have changed, or a renewal that
-/// was not waited for may have come through.
-fn is_conflict(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.code == 409)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use super::{QUICK, SLOW, condition_of, status};
 use crate::{
     cluster_state,
     context::Context,
-    error::ReconcileError,
+    error::{ReconcileError, is_conflict},
     message_queue::{build::verification_pod, plan::pull_policy},
     names::{self, VERIFY_ANNOTATION},
     objects::controller,
@@ -156,7 +156,7 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
             context.turns.leave(resource);
             Ok((Stage::Waits(format!("pod {} is made, which restores it", pod.name_any())), QUICK))
         }
-        Err(kube::Error::Api(status)) if status.code == 409 => waits("an earlier pod ends".to_owned()),
+        Err(error) if is_conflict(&error) => waits("an earlier pod ends".to_owned()),
         // A quota, or a policy: somebody may change it.
         Err(kube::Error::Api(status)) if status.code == 403 || status.code == 422 => {
             waits(format!("the API server refuses the pod that would restore it: {}", status.message))

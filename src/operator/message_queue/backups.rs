@@ -17,7 +17,7 @@ use kube::{
 use crate::{
     backup,
     context::Context,
-    error::ReconcileError,
+    error::{ReconcileError, is_conflict},
     message_queue::{
         archive_mark,
         backup_reads::current_backups,
@@ -61,7 +61,7 @@ pub(crate) async fn carry_out(
                 context.tell(resource, EventType::Normal, "BackupDue", "BackUp", note).await;
             }
             // It is there, and the watch has yet to say so.
-            Err(kube::Error::Api(status)) if status.code == 409 => {}
+            Err(error) if is_conflict(&error) => {}
             Err(source) => made = Err(ReconcileError::Write { what: format!("Backup {name}"), source }),
         }
     }
