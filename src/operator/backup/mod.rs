@@ -1,6 +1,7 @@
 //! A reconcile of a `Backup`: a broker of its cluster is asked to make it, and how far it is, until it is there or was given
 //! up. What ended is never begun anew. One that is there may be restored to see whether it can be (`verification.rs`).
 
+mod line;
 mod status;
 mod turns;
 mod verification;
@@ -62,6 +63,11 @@ pub(crate) fn condition_of(resource: &Backup, kind: ConditionType) -> Option<&Co
     resource.status.as_ref()?.conditions.iter().find(|condition| condition.type_ == kind.as_str())
 }
 
+/// Whether a broker has said that it makes a backup.
+fn has_begun(resource: &Backup) -> bool {
+    resource.status.as_ref().is_some_and(|status| status.start_time.is_some())
+}
+
 /// Whether a backup is in the archive, or was given up.
 pub(crate) fn ended(resource: &Backup) -> Option<bool> {
     let complete = condition_of(resource, ConditionType::Complete)?;
@@ -70,6 +76,17 @@ pub(crate) fn ended(resource: &Backup) -> Option<bool> {
         "False" if complete.reason == ferrymq_api::Reason::BackupFailed.as_str() => Some(false),
         _ => None,
     }
+}
+
+/// Whether a backup is on its way to its end. One that waits for a person, as for another name, is not.
+pub(crate) fn is_under_way(backup: &Backup) -> bool {
+    let is_stalled = condition_of(backup, ConditionType::Stalled).is_some_and(|it| it.status == "True");
+    ended(backup).is_none() && !is_stalled && backup.metadata.deletion_timestamp.is_none()
+}
+
+/// When a backup was asked for, by the API server's clock: the one that is the same for all of them.
+pub(crate) fn asked_at(backup: &Backup) -> Timestamp {
+    backup.creation_timestamp().map(|time| time.0).unwrap_or_default()
 }
 
 /// Brings one `Backup` a step closer to its end. Idempotent: may be stopped at any line and run again.
@@ -101,8 +118,7 @@ async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileErr
     let stage = match CheckedBackup::check(resource) {
         Ok(backup) => {
             let made_at = resource.creation_timestamp().map_or_else(Timestamp::now, |time| time.0);
-            let has_begun = resource.status.as_ref().is_some_and(|status| status.start_time.is_some());
-            in_time(stage(resource, &backup, context).await?, has_begun, since(made_at, Timestamp::now()))
+            in_time(stage(resource, &backup, context).await?, has_begun(resource), since(made_at, Timestamp::now()))
         }
         Err(invalid) => Stage::Stuck(ferrymq_api::Reason::Invalid, invalid.to_string()),
     };
@@ -143,6 +159,9 @@ async fn stage(resource: &Backup, backup: &CheckedBackup, context: &Context) -> 
         let why = format!("MessageQueue {} has no spec.backup, which says where it is archived", backup.cluster);
         return Ok(Stage::Stuck(Reason::NotArchived, why));
     };
+    if let Some(why) = line::why_it_waits(resource, &context.backups) {
+        return Ok(Stage::Waits(Reason::Progressing, why));
+    }
     let key = (backup.namespace.clone(), backup.cluster.clone());
     let uid = resource.uid();
     let request = BackupRequest { name: backup.name.clone(), made_for: uid.clone() };

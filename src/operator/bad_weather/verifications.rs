@@ -12,7 +12,7 @@ use super::{
     api_server::{ApiServer, Weather},
     condition, refusal, under,
 };
-use crate::names::{SCHEDULED_LABEL, VERIFY_ANNOTATION};
+use crate::names::{BACKUP_FINALIZER, SCHEDULED_LABEL, VERIFY_ANNOTATION};
 
 const THREE: [&str; 3] = ["first", "second", "third"];
 
@@ -46,6 +46,28 @@ fn change_pod(server: &ApiServer, backup: &str, change: impl FnOnce(&mut Value))
 
 fn two_hours_ago() -> Value {
     json!(Timestamp::from_second(Timestamp::now().as_second() - 7200).unwrap().to_string())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_third_backup_of_a_cluster_says_that_it_waits_for_its_turn() {
+    let server = ApiServer::new(Weather::Fine);
+    server.keep_formed(|cluster| cluster["spec"]["backup"] = json!({"destination": {"volumeClaim": {"name": "a"}}}));
+    for name in THREE {
+        let backup = json!({
+            "apiVersion": "ferrymq.io/v1alpha1", "kind": "Backup", "spec": {"cluster": "orders"},
+            "metadata": {"name": name, "namespace": "shop", "uid": name, "finalizers": [BACKUP_FINALIZER]},
+        });
+        server.keep(&format!("/apis/ferrymq.io/v1alpha1/namespaces/shop/backups/{name}"), backup);
+    }
+    under(&server, async {
+        sleep(MINUTE).await;
+        let waits = THREE.map(|name| {
+            let (_, _, why) = condition(&server.object(&format!("backups/{name}")).unwrap(), ConditionType::Complete);
+            why.contains("waits for its turn, after Backup second")
+        });
+        assert_eq!(waits, [false, false, true]);
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use kube::{
 };
 
 use crate::{
-    backup,
+    backup::{self, asked_at, is_under_way},
     context::Context,
     error::{ReconcileError, is_conflict},
     message_queue::{
@@ -127,12 +127,6 @@ fn due(plan: &BackupPlan, backups: &[Arc<Backup>], began: Timestamp, now: Timest
     Some(due)
 }
 
-/// Whether a backup is on its way to its end. One that waits for a person, as for another name, is not.
-fn is_under_way(backup: &Backup) -> bool {
-    let is_stalled = backup::condition_of(backup, ConditionType::Stalled).is_some_and(|it| it.status == "True");
-    backup::ended(backup).is_none() && !is_stalled && backup.metadata.deletion_timestamp.is_none()
-}
-
 fn scheduled_at(backup: &Backup) -> Option<Timestamp> {
     let seconds = backup.labels().get(SCHEDULED_LABEL)?.parse().ok()?;
     Timestamp::from_second(seconds).ok()
@@ -151,11 +145,6 @@ fn scheduled(cluster: &Cluster, due: Timestamp) -> Backup {
 fn completed_at(resource: &Backup) -> Option<Timestamp> {
     let is_complete = backup::ended(resource) == Some(true);
     resource.status.as_ref().filter(|_| is_complete)?.completion_time.as_ref().map(|time| time.0)
-}
-
-/// When a backup was asked for, by the API server's clock: the one that is the same for all of them.
-fn asked_at(backup: &Backup) -> Timestamp {
-    backup.creation_timestamp().map(|time| time.0).unwrap_or_default()
 }
 
 /// All that are in the archive, with the time by a broker's clock; the one that was asked for last is the first.
