@@ -228,7 +228,12 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
 fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
     if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
-        format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
+        match no_start(cluster, observed) {
+            Some(first) => format!("else see to this first: {}", first.message),
+            None => {
+                format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
+            }
+        }
     } else {
         format!(
             "{pod} may have what no majority of the others has: before you stop it or give that up, see what \
@@ -318,7 +323,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, node, rolling, shard, view},
-        message_queue::dereference::Said,
+        message_queue::{archive_claims::Unusable, dereference::Said},
         objects::Kind,
     };
 
@@ -462,6 +467,16 @@ mod tests {
         observed.brokers.insert(0, Ok(node(0, Phase::Starting, Some("c"))));
         let advice = without_volume(&cluster, &observed, 1);
         assert!(!advice.contains("delete the claim"), "its view may lack a shard that only orders-1 has: {advice}");
+    }
+
+    #[test]
+    fn no_claim_is_to_be_deleted_while_the_new_pod_would_lack_the_claim_of_an_archive() {
+        let mut observed = rolling(["new", "new", "new"]);
+        let cluster = cluster("{storage: {size: 1Gi}, backup: {destination: {volumeClaim: {name: a}}}}");
+        assert!(without_volume(&cluster, &observed, 1).contains("delete the claim"));
+        observed.unusable_claims.insert("a".to_owned(), Unusable::Terminating);
+        let advice = without_volume(&cluster, &observed, 1);
+        assert!(advice.contains("Claim a is being deleted") && !advice.contains("delete the claim"), "{advice}");
     }
 
     #[test]
