@@ -5,10 +5,13 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use ferrymq_queue::{OpenedEntry, Place, QueueId, ShardMachine};
 
-/// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone.
+/// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone, while it is used.
 const BUDGET: usize = 2 << 20;
 /// From so many bytes on an entry is not copied: no more than two such are kept.
 const LARGE: usize = BUDGET / 2;
+/// Turns of [`Bodies::shrink`], a second apart, for which an entry beyond the budget stays unused. Whoever is slower than that has
+/// it read again, and no more often.
+pub(super) const TURNS_UNUSED: u32 = 10;
 
 /// An entry that may have come over a link, in memory of its own. It counts as its size, and would keep all of the buffer that it
 /// was read into.
@@ -22,6 +25,8 @@ pub(super) struct Bodies {
     entries: HashMap<u64, Body>,
     order: VecDeque<u64>,
     bytes: usize,
+    /// Turns of [`Self::shrink`] since an entry came, or was asked for a message.
+    unused: u32,
 }
 
 #[derive(Debug)]
@@ -44,6 +49,7 @@ impl Bodies {
         self.entries.insert(entry, Body { bytes: size, state: State::Closed(bytes) });
         self.order.push_back(entry);
         self.bytes += size;
+        self.unused = 0;
         while self.bytes > BUDGET && self.order.len() > 1 {
             let Some(oldest) = self.order.pop_front() else { break };
             self.bytes -= self.entries.remove(&oldest).map_or(0, |body| body.bytes);
@@ -58,12 +64,21 @@ impl Bodies {
     /// elsewhere, and the log that settled it did not. Its consumer would hold it, and never get it to settle.
     pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Place) -> Option<Bytes> {
         let body = self.entries.get_mut(&place.entry)?;
+        self.unused = 0;
         if let State::Closed(bytes) = &body.state {
             body.state = State::Opened(machine.open(place.entry, bytes.clone()));
         }
         match &body.state {
             State::Opened(opened) => opened.message(queue, place.ordinal).filter(|bytes| !bytes.is_empty()).cloned(),
             State::Closed(_) => None,
+        }
+    }
+
+    /// Lets go of an entry beyond the budget that was not used for a while: in a quiet shard no other one takes its place.
+    pub(super) fn shrink(&mut self) {
+        self.unused = self.unused.saturating_add(1);
+        if self.bytes > BUDGET && self.unused > TURNS_UNUSED {
+            *self = Self::default();
         }
     }
 
@@ -93,5 +108,13 @@ mod tests {
         assert_eq!((bodies.bytes, bodies.has(1), bodies.has(2)), (BUDGET, true, false));
         bodies.forget(&[1]);
         assert_eq!((bodies.bytes, bodies.order.len()), (0, 0));
+    }
+
+    #[test]
+    fn what_is_within_the_budget_stays_though_nobody_uses_it() {
+        let mut bodies = Bodies::default();
+        bodies.insert(1, Bytes::from(vec![0; BUDGET]));
+        (0..=TURNS_UNUSED).for_each(|_| bodies.shrink());
+        assert!(bodies.has(1));
     }
 }

@@ -246,8 +246,9 @@ impl Lead {
         Some(outcome)
     }
 
-    /// Lets go of the room that was noted, where it is not in use again.
+    /// Lets go of the room that was noted, where it is not in use again, and of a large entry that nobody uses.
     pub(super) fn shrink(&mut self) {
+        self.bodies.shrink();
         for queue in std::mem::take(&mut self.roomy) {
             if let Some(handout) = self.handouts.get_mut(&queue) {
                 handout.shrink();

@@ -156,6 +156,11 @@ impl Logs {
         }
     }
 
+    /// Lets go of a large entry that nobody reads.
+    pub(super) fn shrink(&mut self) {
+        self.recent.shrink();
+    }
+
     /// The state is another one, in which any log may be gone. Whoever waits gets nothing, and asks again.
     pub(super) fn restored(&mut self) {
         *self = Self::default();
@@ -181,7 +186,7 @@ impl ShardState {
         self.machine().pages().is_none_or(|pages| !pages.is_broken()).then_some(found)
     }
 
-    fn changes_of_log(&mut self, queue: QueueId) -> Option<watch::Receiver<()>> {
+    pub(super) fn changes_of_log(&mut self, queue: QueueId) -> Option<watch::Receiver<()>> {
         let (machine, logs) = self.machine_and_logs();
         logs.changes(queue, machine)
     }

@@ -248,8 +248,9 @@ impl ShardState {
         self.give_room(queue, |handout| handout.limit(key, prefetch));
     }
 
-    /// Lets go of the room for what was held once, where this replica leads.
+    /// Lets go of the room for what was held once, where this replica leads, and of large entries that nobody uses. Once a second.
     pub(crate) fn shrink(&mut self) {
+        self.logs.shrink();
         if let Some(lead) = self.lead.as_mut() {
             lead.shrink();
         }

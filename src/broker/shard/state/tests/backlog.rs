@@ -1,6 +1,7 @@
 //! Queues that are behind: their messages are read from the log first.
 
 use super::*;
+use crate::shard::bodies::TURNS_UNUSED;
 
 #[test]
 fn a_message_that_is_not_read_yet_is_nobodys() {
@@ -103,4 +104,33 @@ fn an_entry_is_read_once_for_all_queues_that_wait_for_it() {
         assert_eq!(std::mem::take(&mut *told.delivered.lock().unwrap()), [(2, entry, false); 20]);
     }
     assert!(told.read.lock().unwrap().is_empty());
+}
+
+#[test]
+fn a_large_entry_stays_in_memory_while_it_is_used_and_is_read_again_for_a_consumer_that_is_slower() {
+    let told = Arc::new(Told::default());
+    let (mut state, _) = leader(&told, &[]);
+    let entry = apply(&mut state, 1, |commands| {
+        (0..3).for_each(|_| commands.enqueue(QUEUE, &message(1)));
+        commands.enqueue(QueueId::new(2).unwrap(), &message(3 << 20));
+    });
+    for (consumer, turns) in [(7, TURNS_UNUSED), (8, TURNS_UNUSED), (9, TURNS_UNUSED + 1)] {
+        (0..turns).for_each(|_| state.shrink());
+        state.attach(2, &attachment(consumer)).unwrap();
+    }
+    assert_eq!(*told.delivered.lock().unwrap(), [(2, 1, false), (2, 2, false)]);
+    assert_eq!(*told.read.lock().unwrap(), [1]);
+    state.read(1, vec![(1, Some(entry))]);
+    assert_eq!(told.delivered.lock().unwrap().last(), Some(&(2, 3, false)));
+}
+
+#[test]
+fn a_mirror_lets_go_of_a_large_entry_of_a_log_that_nobody_reads_any_more() {
+    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    apply(&mut state, 1, |commands| commands.create(QUEUE));
+    let _changes = state.changes_of_log(QUEUE).unwrap();
+    let entry = apply(&mut state, 2, |commands| commands.enqueue(QUEUE, &message(3 << 20)));
+    assert!(!entry.is_unique());
+    (0..=TURNS_UNUSED).for_each(|_| state.shrink());
+    assert!(entry.is_unique());
 }
