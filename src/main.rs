@@ -165,15 +165,13 @@ async fn broker(config: PathBuf) -> anyhow::Result<()> {
         // To return would be to wait for the threads that the disk holds. All that was confirmed is synced.
         std::process::exit(1)
     });
-    tokio::select! {
-        () = stop => {
-            running.stop().await;
-            Ok(())
-        }
+    let ended = tokio::select! {
+        () = stop => running.stop_unless_it_fails().await,
         // Nothing can be promised any more: the next start reads what is on the disk.
-        reason = running.failed() => Err(anyhow!("cannot go on: {reason}")),
+        reason = running.failed() => Err(reason),
         never = purge(&running) => match never {},
-    }
+    };
+    ended.map_err(|reason| anyhow!("cannot go on: {reason}"))
 }
 
 async fn purge(running: &ferrymq_server::Running) -> Infallible {

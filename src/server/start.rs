@@ -292,4 +292,51 @@ impl Running {
         while self.tasks.join_next().await.is_some() {}
         self.node.stop().await;
     }
+
+    /// As [`Self::stop`], for a process that ends then.
+    ///
+    /// # Errors
+    ///
+    /// Why the broker cannot go on, as soon as that is so: the steps that are left would each wait for their time limit.
+    pub async fn stop_unless_it_fails(self) -> Result<(), String> {
+        let failure = self.node.failure();
+        unless_failed(failure, self.stop()).await
+    }
+}
+
+/// Takes steps until they are done, or a failure is told. One that the last of them causes does not count: a replica that has not
+/// stopped in time tells of one when the journal is closed.
+async fn unless_failed(
+    mut failure: watch::Receiver<Option<String>>,
+    steps: impl Future<Output = ()>,
+) -> Result<(), String> {
+    let failed = async { failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()) };
+    tokio::select! {
+        biased;
+        Some(reason) = failed => Err(reason),
+        () = steps => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stop_ends_well_where_nothing_failed_before_its_last_step_and_waits_for_nothing_after_a_failure() {
+        let (tell, failure) = watch::channel(None::<String>);
+        assert_eq!(unless_failed(failure.clone(), ready(())).now_or_never(), Some(Ok(())));
+        assert_eq!(unless_failed(failure.clone(), pending()).now_or_never(), None);
+        let last_step = async {
+            tell.send_replace(Some("the disk".to_owned()));
+        };
+        assert_eq!(unless_failed(failure.clone(), last_step).now_or_never(), Some(Ok(())));
+        let failed = Some(Err("the disk".to_owned()));
+        assert_eq!(unless_failed(failure.clone(), ready(())).now_or_never(), failed);
+        assert_eq!(unless_failed(failure, pending()).now_or_never(), failed);
+    }
 }
