@@ -18,6 +18,7 @@
 //! | `name.rs` | names that cannot be wrong |
 //! | `identity.rs` | who a client is, and what it may do |
 //! | `places.rs` | [`Places`]: how many may be connected at a time |
+//! | `lately.rs` | [`Lately`]: how often the same complaint is logged |
 //! | `refusal.rs` | why a request was refused |
 //! | `room.rs` | when a table or a list lets go of its room |
 //!
@@ -27,6 +28,7 @@ mod broker;
 mod declaration;
 mod event;
 mod identity;
+mod lately;
 mod log;
 mod memory;
 mod message;
@@ -41,6 +43,7 @@ pub use event::{
     Confirmation, ConsumerId, Delivery, DeliveryId, Event, EventReceiver, EventSender, Settlement, events,
 };
 pub use identity::{Credentials, Identity, Login, LoginRefused, counted_as};
+pub use lately::Lately;
 pub use log::{LogDeclaration, LogFilter, LogKey, LogPosition};
 pub use memory::{Memory, Share, Work};
 pub use message::{Message, Properties, PropertyFormat};

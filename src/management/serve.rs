@@ -4,7 +4,7 @@ use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
 use ferrymq_admin_api::{Accepted, AdminPort, Lent};
-use ferrymq_core::{MostPlaces, Places, unless_lost};
+use ferrymq_core::{Lately, MostPlaces, Places, unless_lost};
 use ferrymq_tls::{ClusterSide, Reloaded};
 use hyper::server::conn::http1;
 use hyper_util::{
@@ -76,6 +76,7 @@ async fn accept(
     shutdown: impl Future<Output = ()> + Send,
 ) {
     let places = Places::new(most);
+    let lately = Arc::new(Lately::default());
     let (stop, stopping) = watch::channel(());
     let mut tasks = JoinSet::new();
     let mut shutdown = pin!(shutdown);
@@ -89,13 +90,13 @@ async fn accept(
             } => match accepted {
                 Ok((stream, address)) => match places.take(address.ip(), true) {
                     Ok((place, lost)) => {
-                        let (app, stopping, tls) = (app.clone(), stopping.clone(), tls.clone());
+                        let (app, stopping, tls, lately) = (app.clone(), stopping.clone(), tls.clone(), lately.clone());
                         tasks.spawn(async move {
                             let (accepted, stream) = Accepted::new(stream);
                             let served = async {
                                 match tls {
                                     None => connection(stream, app, stopping).await,
-                                    Some(tls) => secured(stream, &tls, app, stopping).await,
+                                    Some(tls) => secured(stream, &tls, app, stopping, &lately).await,
                                 }
                                 accepted.drain().await;
                             };
@@ -106,10 +107,16 @@ async fn accept(
                             drop(place);
                         });
                     }
-                    Err(error) => tracing::warn!(%address, %error, "an HTTP connection was closed"),
+                    Err(error) => {
+                        if lately.is_news("no place") {
+                            tracing::warn!(%address, %error, "an HTTP connection was closed");
+                        }
+                    }
                 },
                 Err(error) => {
-                    tracing::warn!(%error, "an HTTP connection could not be accepted");
+                    if lately.is_news("not accepted") {
+                        tracing::warn!(%error, "an HTTP connection could not be accepted");
+                    }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -124,9 +131,17 @@ async fn accept(
 }
 
 /// Serves one connection over TLS.
-async fn secured(stream: Lent, tls: &Reloaded<ClusterSide>, app: Router, mut stopping: watch::Receiver<()>) {
+async fn secured(
+    stream: Lent,
+    tls: &Reloaded<ClusterSide>,
+    app: Router,
+    mut stopping: watch::Receiver<()>,
+    lately: &Lately,
+) {
     let Some(side) = tls.current() else {
-        tracing::warn!(problem = tls.problem(), "an admin connection was closed: there is no certificate");
+        if lately.is_news("no certificate") {
+            tracing::warn!(problem = tls.problem(), "an admin connection was closed: there is no certificate");
+        }
         return;
     };
     let accepted = tokio::select! {

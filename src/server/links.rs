@@ -118,7 +118,7 @@ async fn accept_all(
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a link was not accepted");
+                    complaints.tell(&format!("a link was not accepted: {error}"));
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             },

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
+use ferrymq_core::Lately;
 use ferrymq_replication::{NodeId, task};
 use tokio::{
     io::AsyncReadExt,
@@ -97,6 +98,7 @@ impl<R: Receive> Drop for Connected<'_, R> {
 pub(crate) async fn listen<R: Receive>(mut listener: impl Listener, receiver: Arc<R>) {
     let mut connections = JoinSet::new();
     let lanes = Arc::new(Lanes::default());
+    let lately = Lately::default();
     loop {
         tokio::select! {
             biased;
@@ -110,10 +112,16 @@ pub(crate) async fn listen<R: Receive>(mut listener: impl Listener, receiver: Ar
                         }
                     }));
                 }
-                Ok((_, address)) => tracing::warn!(%address, "too many links; one more was refused"),
+                Ok((_, address)) => {
+                    if lately.is_news("no place") {
+                        tracing::warn!(%address, "too many links; one more was refused");
+                    }
+                }
                 // Out of file handles, say: others may end meanwhile.
                 Err(error) => {
-                    tracing::warn!(%error, "a link was not accepted");
+                    if lately.is_news("not accepted") {
+                        tracing::warn!(%error, "a link was not accepted");
+                    }
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             },

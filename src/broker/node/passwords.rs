@@ -20,7 +20,7 @@ use argon2::{
     Argon2, PasswordHasher, PasswordVerifier,
     password_hash::{self, phc::PasswordHash},
 };
-use ferrymq_core::counted_as;
+use ferrymq_core::{Lately, counted_as};
 use ferrymq_replication::task;
 use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
 
@@ -36,6 +36,8 @@ const MOST_ADDRESSES: usize = 1024;
 /// What the password of a user that there is not is checked against. It is nobody's, and costs what the others do.
 const NOBODYS: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$bm9ib2R5IGF0IGFsbCEhIQ$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+/// Strangers can cause this as often as they try.
+const UNCHECKED: &str = "a login is refused, as its password could not be checked";
 
 /// A password could not be hashed.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +56,7 @@ pub(super) struct Passwords {
     /// them than that, however many there are, and needs no memory for a place of its own.
     line: Arc<Semaphore>,
     places: Arc<Semaphore>,
+    lately: Arc<Lately>,
     #[cfg(test)]
     checks: std::sync::atomic::AtomicUsize,
 }
@@ -101,6 +104,7 @@ impl Default for Passwords {
             returning: Turns::default(),
             line: Arc::new(Semaphore::new(AT_A_TIME)),
             places: Arc::new(Semaphore::new(AT_A_TIME)),
+            lately: Arc::default(),
             #[cfg(test)]
             checks: Default::default(),
         }
@@ -191,14 +195,15 @@ impl Passwords {
         #[cfg(test)]
         self.checks.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let (user, hash, password) = (user.to_owned(), stored.to_owned(), password.to_owned());
-        let known = self.known.clone();
+        let (known, lately) = (self.known.clone(), self.lately.clone());
         let checked = task::blocking(move || {
             let _place = place;
             let verdict = verify(&password, &hash);
             match verdict {
                 Ok(right) => known.lock().unwrap_or_else(PoisonError::into_inner).learn(&user, given, address, right),
                 // As without memory for it. Remembered as wrong, the right one would stay refused when there is some again.
-                Err(error) => tracing::warn!(%error, "a login is refused, as its password could not be checked"),
+                Err(error) if lately.is_news(UNCHECKED) => tracing::warn!(%error, "{UNCHECKED}"),
+                Err(error) => tracing::debug!(%error, "{UNCHECKED}"),
             }
             let right = verdict == Ok(true);
             end_turns(right);
@@ -493,5 +498,12 @@ mod tests {
             (nobodys.algorithm, nobodys.version, &nobodys.params)
         );
         assert_eq!(known.hash.map(|hash| hash.len()), nobodys.hash.map(|hash| hash.len()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn that_a_password_could_not_be_checked_is_not_logged_each_time() {
+        let passwords = Passwords::default();
+        assert!(!passwords.is_right("billing", Some("no hash"), "secret", NEAR).await);
+        assert!(!passwords.lately.is_news(UNCHECKED));
     }
 }
