@@ -100,6 +100,8 @@ pub(crate) struct Inner {
     pub(super) turns_to_fill: Semaphore,
     /// Damage to this node's data for which it is being filled anew.
     pub(super) damage: Mutex<Option<Record>>,
+    /// The nodes with which the cluster would have gone on, by the last dry run of a recovery.
+    pub(super) left_at_dry_run: Mutex<BTreeSet<NodeId>>,
     pub(super) scrubbed: Mutex<ScrubFigures>,
     /// Archives what this node leads, where anything is archived.
     pub(super) archiver: Option<Arc<Archiver>>,
@@ -178,6 +180,7 @@ impl Inner {
             runs: Mutex::default(),
             turns_to_fill: Semaphore::new(1),
             damage: Mutex::new(damage),
+            left_at_dry_run: Mutex::default(),
             scrubbed: Mutex::default(),
             archiver,
             jobs: Jobs::default(),

@@ -10,7 +10,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::Arc,
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
@@ -210,12 +210,29 @@ impl Inner {
         let newest = task::blocking(move || store.last_time()).await;
         let newest = newest.map_err(io::Error::other).flatten().map_err(unreadable)?;
         let queues = queues_of(&known, &all).unwrap_or_else(|| "no queues".to_owned());
-        if !dry_run {
+        if dry_run {
+            *self.left_at_dry_run.lock().unwrap_or_else(PoisonError::into_inner) = left;
+        } else {
+            self.misses_none_of_dry_run(&nodes, &left)?;
             let next = Next { cluster_id: membership.goes_on_as(&identity.uuid), with: left };
             self.may_write(&decided(next.clone()))?;
             self.start_again(next, "as a person decided, the cluster goes on with what this broker has").await?;
         }
         Ok(Recovery { queues, newest, missing, others })
+    }
+
+    /// Whoever says yes counts on the nodes that the dry run named: one that is only late now would have its data set aside.
+    fn misses_none_of_dry_run(
+        &self,
+        nodes: &BTreeMap<NodeId, u32>,
+        left: &BTreeSet<NodeId>,
+    ) -> Result<(), PlacementRefusal> {
+        let named = self.left_at_dry_run.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(ordinal) = named.difference(left).find_map(|node| nodes.get(node)) else { return Ok(()) };
+        Err(PlacementRefusal::Refused(format!(
+            "broker {ordinal} had its data when this was last asked without `--yes`, and does not answer with it now; try \
+             again. To go on without it, first ask without `--yes` again, and see what is missing then"
+        )))
     }
 
     /// The nodes that have their data still, and what becomes of the others, a sentence each.

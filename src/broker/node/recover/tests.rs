@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use ferrymq_replication::{Committed, LogEntry};
 use ferrymq_testkit::SimulatedDisk;
 use tokio::net::TcpListener;
 
@@ -158,6 +159,40 @@ async fn a_node_that_missed_new_voters_says_to_wait_only_where_those_that_are_th
             told => panic!("{case}: {told:?}"),
         }
     }
+}
+
+#[tokio::test]
+async fn a_cluster_does_not_go_on_without_a_node_that_the_last_dry_run_named() {
+    // Ports are the ordinals.
+    let settings = Settings { peer_address: "127.0.0.1:{ordinal}".into(), ..settings(&SimulatedDisk::new(1)) };
+    let node = node_with(settings).await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let place = u32::from(listener.local_addr().unwrap().port());
+    let nodes = [0, 1, 2, 3, place].map(record).to_vec();
+    let form = Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() };
+    let entries = vec![
+        LogEntry { term: 0, time: 0, command: None },
+        LogEntry { term: 1, time: 1, command: CatalogueMachine::encode(&form).ok() },
+    ];
+    let group = fixture::catalogue_of(&node).await;
+    group.refill(Committed { first: 0, term_before: 0, entries }).await.unwrap();
+    group.refilled((1..=5).collect()).await.unwrap();
+    fixture::until(|| !group.view().sides.is_empty()).await;
+
+    let found = tokio::select! {
+        found = node.recover(true) => found.unwrap(),
+        () = link::listen(listener, Arc::new(Has(5, (1, 1), (1..=5).collect()))) => panic!("it listens for ever"),
+    };
+    assert!(found.others.contains(&format!("broker {place} has its data, and goes on with it")), "{found:?}");
+    let told = node.recover(false).await;
+    let missed = format!("broker {place} had its data");
+    assert!(matches!(&told, Err(PlacementRefusal::Refused(why)) if why.starts_with(&missed)), "{told:?}");
+    assert!(node.identity().next.is_none());
+
+    node.recover(true).await.unwrap();
+    node.recover(false).await.unwrap();
+    assert_eq!(node.identity().next.unwrap().with, BTreeSet::from([1]));
 }
 
 #[test]
