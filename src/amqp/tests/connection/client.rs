@@ -86,6 +86,13 @@ impl Client {
         client
     }
 
+    /// The same, with a socket that takes little: what the client does not read soon waits at the broker.
+    pub(crate) async fn with_small_socket(broker: &FakeBroker, settings: Settings) -> Self {
+        let mut client = Self::connected_with(broker, settings, 4096).await;
+        client.open(1).await;
+        client
+    }
+
     pub(crate) async fn log_in(&mut self, user: &str, password: &str) {
         self.bytes(&PROTOCOL_HEADER).await;
         assert!(matches!(self.method(0).await, Method::ConnectionStart(_)));

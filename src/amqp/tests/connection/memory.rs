@@ -193,8 +193,7 @@ async fn who_takes_its_answers_slowly_does_not_keep_its_turn_by_that() {
     publisher.publish(1, "q", &vec![7; 4 << 20]).await;
     publisher.sync(1).await;
     let settings = Settings { memory: memory.clone(), ..Settings::default() };
-    let mut client = Client::connected_with(&broker, settings, 4096).await;
-    client.open(1).await;
+    let mut client = Client::with_small_socket(&broker, settings).await;
     client.open(2).await;
     begin(&mut client, 2 * PIECE, 1).await;
     until_taken(&memory, 1).await;
@@ -300,8 +299,7 @@ async fn who_reads_nothing_is_answered_as_long_as_there_is_memory_for_it() {
     // Half of it is for one address.
     let (broker, memory) = (FakeBroker::new(), Memory::new(2 << 20));
     let settings = Settings { memory: memory.clone(), ..Settings::default() };
-    let mut client = Client::connected_with(&broker, settings, 4096).await;
-    client.open(1).await;
+    let mut client = Client::with_small_socket(&broker, settings).await;
     let mut questions = BytesMut::new();
     for _ in 0..20_000 {
         codec::put_method(
@@ -335,9 +333,7 @@ async fn before_four_messages(broker: &FakeBroker, settings: Settings, size: usi
         publisher.publish(1, "q", &vec![7; size]).await;
     }
     publisher.sync(1).await;
-    let mut client = Client::connected_with(broker, settings, 4096).await;
-    client.open(1).await;
-    client
+    Client::with_small_socket(broker, settings).await
 }
 
 /// Consumes from `q` as `c`, and reads nothing of what comes.
@@ -429,8 +425,7 @@ async fn who_does_wrong_and_reads_nothing_is_waited_for_only_where_there_is_memo
         publisher.publish(1, "q", &vec![7; 1 << 20]).await;
         publisher.sync(1).await;
         let settings = Settings { memory: memory.clone(), ..Settings::default() };
-        let mut reader = Client::connected_with(&broker, settings, 4096).await;
-        reader.open(1).await;
+        let mut reader = Client::with_small_socket(&broker, settings).await;
         reader.consume(1, "q", "c").await;
         let mut others = memory.share(Work::Reading);
         assert!(is_there || others.try_take(4 << 20));

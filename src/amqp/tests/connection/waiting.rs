@@ -213,8 +213,7 @@ async fn what_a_client_does_not_read_stays_with_the_broker() {
     let broker = FakeBroker::new();
     let mut publisher = Client::with_channel(&broker).await;
     publisher.declare(1, "q").await;
-    let mut slow = Client::connected_with(&broker, Settings::default(), 4096).await;
-    slow.open(1).await;
+    let mut slow = Client::with_small_socket(&broker, Settings::default()).await;
     slow.consume(1, "q", "c").await;
     let body = vec![1; 10_000];
     for _ in 0..1000 {
@@ -278,8 +277,7 @@ async fn deliveries_that_overtake_the_answer_to_consume_come_after_it() {
 #[tokio::test(start_paused = true)]
 async fn a_client_that_asks_and_never_reads_is_not_listened_to_without_end() {
     let broker = FakeBroker::new();
-    let mut client = Client::connected_with(&broker, Settings::default(), 4096).await;
-    client.open(1).await;
+    let mut client = Client::with_small_socket(&broker, Settings::default()).await;
     let declare = ferrymq_amqp::codec::QueueDeclare { queue: "q".repeat(255).into(), ..Default::default() };
     let mut question = bytes::BytesMut::new();
     ferrymq_amqp::codec::put_method(&mut question, 1, &declare.into());
@@ -300,8 +298,7 @@ async fn a_client_that_asks_and_never_reads_is_not_listened_to_without_end() {
 #[tokio::test(start_paused = true)]
 async fn what_a_client_asked_goes_on_though_it_reads_nothing() {
     let broker = FakeBroker::new();
-    let mut client = Client::connected_with(&broker, Settings::default(), 4096).await;
-    client.open(1).await;
+    let mut client = Client::with_small_socket(&broker, Settings::default()).await;
     client.open(2).await;
     client.declare(1, "q").await;
     broker.hold_publishes();
@@ -361,8 +358,7 @@ async fn what_a_client_held_that_has_gone_does_not_wait_for_all_that_it_sent() {
 /// A client with a small socket, an open channel 1 and the queue `q`, for which there is this memory for what waits.
 async fn with_memory_of_waiting(broker: &FakeBroker, memory: &Memory) -> Client {
     let settings = Settings { memory_of_waiting: memory.clone(), ..Settings::default() };
-    let mut client = Client::connected_with(broker, settings, 4096).await;
-    client.open(1).await;
+    let mut client = Client::with_small_socket(broker, settings).await;
     client.declare(1, "q").await;
     client
 }
