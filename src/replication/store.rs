@@ -278,6 +278,16 @@ impl Store {
         self.to_clean().clean_before(&self.journal.segments())
     }
 
+    /// The oldest segment, where the disk is short of space and that one is to be emptied; none where there is room, or cleaning
+    /// would make none.
+    #[must_use]
+    pub fn cleaned_for_room(&self) -> Option<u64> {
+        if !self.is_short_of_space() || self.clean_before() == 0 {
+            return None;
+        }
+        self.journal.segments().first().map(|oldest| oldest.segment)
+    }
+
     /// Whether the disk is short of space, and stays so for what is not archived yet: without that, room would be made.
     #[must_use]
     pub fn is_short_for_what_is_held(&self) -> bool {

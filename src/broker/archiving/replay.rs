@@ -100,7 +100,21 @@ impl Replay {
 
     /// The entries from `next` on, part by part, up to the end that is wanted. Nothing comes after an error.
     pub(crate) fn parts(&self, next: u64) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
-        let skipped = self.firsts.partition_point(|first| *first <= next).saturating_sub(1);
+        self.parts_behind(self.parts_before(next), next)
+    }
+
+    /// How many of the parts that were listed are not read for the entries from `next` on.
+    pub(crate) fn parts_before(&self, next: u64) -> usize {
+        self.firsts.partition_point(|first| *first <= next).saturating_sub(1)
+    }
+
+    /// The entries from `next` on, of the parts behind so many. Who has stopped reading goes on with this, and counts those that
+    /// came: where parts overlap, the last one that begins before an entry need not be the one that goes furthest.
+    pub(crate) fn parts_behind(
+        &self,
+        skipped: usize,
+        next: u64,
+    ) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
         let firsts = self.firsts.iter().skip(skipped).copied();
         let read =
             move |first| async move { (first, read_to_restore(|| self.archive.log_part(self.group, first)).await) };
@@ -299,6 +313,24 @@ mod tests {
         let replay = Replay::open(&archive, &source).await.unwrap();
         let parts: Vec<_> = replay.parts(0).map(Result::unwrap).map(|part| (part.first, part.next())).collect().await;
         assert_eq!(parts, [(0, 10), (10, 12)]);
+    }
+
+    /// A leader that had lost its place wrote the first and the third late.
+    #[tokio::test]
+    async fn who_stops_reading_goes_on_with_the_same_part_where_parts_overlap() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        for (first, next) in [(0, 10), (5, 20), (10, 12), (20, 22)] {
+            let entries = (first..next).map(|time| Entry { term: 1, time, command: None }).collect();
+            archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
+        }
+        let source = ShardSource { group: 7, base: None, upto: Upto::Latest, digest: None };
+        let replay = Replay::open(&archive, &source).await.unwrap();
+        for (came, next, wanted) in [(1, 10, vec![(10, 20), (20, 22)]), (2, 20, vec![(20, 22)])] {
+            let parts = replay.parts_behind(came, next).map(Result::unwrap);
+            let parts: Vec<_> = parts.map(|part| (part.first, part.next())).collect().await;
+            assert_eq!(parts, wanted);
+        }
     }
 
     /// A leader that lacked the log wrote it late; the next one had the log, and had gone on with that.

@@ -2,6 +2,7 @@
 
 mod overdue;
 mod progress;
+mod room;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -255,10 +256,24 @@ impl Inner {
         kept: fn(Bytes) -> Bytes,
         progress: &mut Progress,
     ) -> Result<(), RestoreError> {
-        let mut parts = std::pin::pin!(replay.parts(replica.group.refilled_to()));
+        let next = replica.group.refilled_to();
+        let mut passed = replay.parts_before(next);
+        let mut parts = std::pin::pin!(replay.parts_behind(passed, next));
+        let mut has_waited = false;
         while let Some(part) = parts.next().await {
             let entries = committed(part?, kept);
+            // One part is taken after each wait, though other shards may have taken the room by then.
+            let may_wait = !has_waited && !entries.entries.is_empty();
+            has_waited = may_wait && progress.room.awaited(self.store.cleaned_for_room()).is_some();
+            if has_waited {
+                // It is read again then: reads that are begun ahead would run out of time, and keep their turns at a directory.
+                parts.set(replay.parts_behind(passed, entries.first));
+                drop(entries);
+                progress.room.wait(|| self.store.cleaned_for_room()).await;
+                continue;
+            }
             replica.group.refill(entries).await?;
+            passed += 1;
             self.got_on(replica, 0, progress).await;
         }
         Ok(())
@@ -279,6 +294,8 @@ impl Inner {
         }
         let parts = base.entry_parts.saturating_add(base.state_parts);
         for number in next..parts {
+            // The logs of other shards may have filled the disk.
+            progress.room.wait(|| self.store.cleaned_for_room()).await;
             if number < base.entry_parts {
                 let entries = read_to_restore(|| archive.base_entries(base, number)).await?;
                 group.base_entries(entries).await?;
@@ -315,5 +332,60 @@ fn committed(part: LogPart, kept: fn(Bytes) -> Bytes) -> Committed {
         first: part.first,
         term_before: part.term_before,
         entries: part.entries.into_iter().map(entry).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_archive::{Destination, Place};
+    use ferrymq_testkit::SimulatedDisk;
+    use tempfile::TempDir;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::{
+        catalogue::Upto,
+        node::fixture::{leader_with, settings, until},
+    };
+
+    #[tokio::test]
+    async fn a_log_is_not_replayed_into_the_last_room_of_a_disk_while_that_is_to_be_cleaned() {
+        let (disk, directory) = (SimulatedDisk::new(1), TempDir::new().unwrap());
+        let (node, queue, _) = leader_with(settings(&disk)).await;
+        let (other, shard) = (node.replica(queue.shard).unwrap().group.clone(), queue.shard + 1);
+        node.open_replica(shard, None).await.unwrap();
+        let replica = node.replica(shard).unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let entries = [0, 1, 1].map(|term| Entry { term, time: 0, command: None }).to_vec();
+        archive.put_log(LogPart { group: shard, first: 0, term_before: 0, entries }).await.unwrap();
+        let source = ShardSource { group: shard, base: None, upto: Upto::Latest, digest: None };
+        let replay = Replay::open(&archive, &source).await.unwrap();
+
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until(|| node.store.is_short_of_space()).await;
+        assert_eq!(node.store.cleaned_for_room(), None, "no wait would make room");
+        disk.set_capacity(None);
+        for _ in 0..24 {
+            // No queue needs any of it.
+            other.propose(Bytes::from(vec![0xff_u8; 200 << 10])).await.unwrap().applied().await.unwrap();
+        }
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until(|| node.store.cleaned_for_room().is_some()).await;
+
+        let mut progress = Progress::default();
+        let meanwhile = async {
+            // Many times what it takes to replay that log.
+            for _ in 0..20 {
+                archive.log_part(shard, 0).await.unwrap();
+                other.propose(Bytes::from_static(&[0xff])).await.unwrap().applied().await.unwrap();
+            }
+            assert_eq!(replica.group.refilled_to(), 0);
+            disk.set_capacity(None);
+        };
+        let both = futures::future::join(node.restore_log(&replica, &replay, identity, &mut progress), meanwhile);
+        let (restored, ()) = timeout(Duration::from_secs(30), both).await.unwrap();
+        restored.unwrap();
+        assert_eq!(replica.group.refilled_to(), 3);
     }
 }

@@ -2,6 +2,8 @@
 
 use ferrymq_archive::Base;
 
+use super::room::Room;
+
 /// How far the attempts to restore a shard got, since this node was started.
 #[derive(Default)]
 pub(super) struct Progress {
@@ -13,6 +15,8 @@ pub(super) struct Progress {
     furthest: (u64, u32),
     /// The catalogue may have a problem that an earlier attempt ended with.
     has_problem: bool,
+    /// How they wait for cleaning.
+    pub(super) room: Room,
 }
 
 impl Progress {
