@@ -171,6 +171,10 @@ fn restoring(observed: &Observed) -> Option<(Reason, String)> {
     let far = format!("{} of {} shards are restored from {}", view.shards - view.left, view.shards, view.folder);
     match view.problems.first() {
         Some(problem) => Some((Reason::RestoreRefused, format!("{far}; {problem}"))),
+        None if volumes::filling(observed).next().is_some() => {
+            let room = "a volume is nearly full, and the restore may wait for room: see StorageReady";
+            Some((Reason::Restoring, format!("{far}; {room}")))
+        }
         None => Some((Reason::Restoring, far)),
     }
 }
@@ -518,4 +522,31 @@ fn waits_for_people(reason: Reason) -> bool {
             | Reason::VolumeFills
             | Reason::VolumeGoing
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_admin_api::{DiskUse, RestorationView};
+    use serde_json::json;
+
+    use super::restoring;
+    use crate::fixture::rolling;
+
+    #[test]
+    fn a_restore_says_that_it_may_wait_for_room_where_a_volume_is_nearly_full() {
+        let said = |used: u64| {
+            let mut observed = rolling(["new", "new", "new"]);
+            let claim = json!({"metadata": {"name": "data-orders-0"},
+                "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
+            observed.claims.insert(0, serde_json::from_value(claim).unwrap());
+            let Some(Ok(node)) = observed.brokers.get_mut(&0) else { panic!("there is no broker 0") };
+            let (folder, what) = ("shop/old/uid".to_owned(), "the latest".to_owned());
+            let (problems, missing) = (Vec::new(), Vec::new());
+            node.restoration = Some(RestorationView { folder, what, shards: 13, left: 4, problems, missing });
+            node.disk = Some(DiskUse { used_bytes: used << 20, capacity_bytes: 1000 << 20 });
+            restoring(&observed).unwrap().1
+        };
+        assert_eq!(said(500), "9 of 13 shards are restored from shop/old/uid");
+        assert!(said(900).contains("may wait for room"));
+    }
 }

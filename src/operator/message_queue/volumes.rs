@@ -106,7 +106,7 @@ pub(super) fn room(capacity_bytes: u64) -> u64 {
 }
 
 /// Brokers whose disks are nearly full, or too small however little is on them.
-fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
+pub(super) fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
     let disks = observed.brokers.keys().filter_map(|ordinal| Some((*ordinal, own_disk(observed, *ordinal)?)));
     disks.filter(|(_, disk)| {
         disk.used_bytes.saturating_mul(100) >= disk.capacity_bytes.saturating_mul(FILLING_PERCENT)
