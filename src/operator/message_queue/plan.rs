@@ -176,7 +176,8 @@ pub(crate) fn next(
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why.clone()),
         (restart, _) => restart,
     };
-    let trial = formed.then(|| trial::next(cluster, before.as_ref(), kept.as_ref(), &restart, observed, now)).flatten();
+    let trial =
+        formed.then(|| trial::next(cluster, before.as_ref(), kept.as_ref(), &restart, gate, observed, now)).flatten();
     let restart = match (restart, trial.as_ref().and_then(Trial::why_held)) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
         (restart, _) => restart,

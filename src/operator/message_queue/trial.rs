@@ -15,6 +15,7 @@ use crate::{
         recipe::{Recipe, image},
         restart::{self, Restart, revision_of, serves_clients},
         trouble::shortened,
+        update::Gate,
     },
     names::{INPUT_ANNOTATION, TRIED_ANNOTATION},
 };
@@ -69,7 +70,7 @@ impl Refused {
 pub(crate) struct Trial {
     /// What there was before.
     pub(crate) served: Served,
-    /// The revision that one broker tries: pods are made of what there was before, for as long as it does.
+    /// The revision that one broker tries, or is to try later: pods are made of what there was before, for as long as that lasts.
     pub(crate) tried: Option<String>,
     /// The last refusal, until there is a pod of it that restarts wait for.
     pub(crate) refused: Option<Refused>,
@@ -93,6 +94,7 @@ pub(crate) fn next(
     decided: Option<&Recipe>,
     kept: Option<&Recipe>,
     restart: &Restart,
+    gate: Gate,
     observed: &Observed,
     now: Timestamp,
 ) -> Option<Trial> {
@@ -130,8 +132,16 @@ pub(crate) fn next(
     let is_given = matches!(restart, Restart::Replace(_) | Restart::Ask(_));
     let protects = is_tried || observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
     let goes_on = is_tried && are_all_made_anew(observed, is_given);
-    let tried = ((has_begun && !is_given && protects) || goes_on).then(|| revision.to_owned());
+    let waits = awaits_its_time(observed, gate, is_tried);
+    let tried = (((has_begun || waits) && !is_given && protects) || goes_on).then(|| revision.to_owned());
     Some(Trial { served, tried, refused })
+}
+
+/// Whether the first broker is to try something only later, as when that is approved: that may be in weeks, and all pods may
+/// go together before. A pod that is on its way while the StatefulSet has what is new gets that: it may have been replaced for it.
+/// Not where pods are refused: what is new may be the only way back.
+fn awaits_its_time(observed: &Observed, gate: Gate, is_tried: bool) -> bool {
+    gate != Gate::Open && (is_tried || !is_one_made_anew(observed)) && why_refused(observed).is_none()
 }
 
 /// Whether `replicas` is 0, or the pods have yet to come back from that or from being deleted. The one that tried something has

@@ -114,3 +114,46 @@ fn no_second_broker_that_cannot_start_is_replaced_while_the_pod_of_the_first_is_
         assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(1), "the first one may never come");
     }
 }
+
+#[test]
+fn what_was_let_through_while_none_served_is_not_what_all_are_made_of_when_they_go_again() {
+    let reconcile = |observed: &mut Observed| {
+        carry_out(MANUAL, &overdue_of(MANUAL, observed), observed);
+        image_of_set(observed).unwrap().to_owned()
+    };
+    let hang = |revision: &str, observed: &mut Observed| {
+        with_pods(observed, [revision; 3], None);
+        (0..3).for_each(|ordinal| starting_since("11:00:00", ordinal, observed));
+        observed.view = None;
+    };
+    let stop = |ordinal: u32, observed: &mut Observed| {
+        let since = serde_json::from_value(json!("2026-11-22T11:59:59Z")).unwrap();
+        observed.pods.get_mut(&ordinal).unwrap().metadata.deletion_timestamp = since;
+    };
+    let mut observed = written_by(THREE, "ferrymq:1");
+    for revision in ["new", "old"] {
+        hang(revision, &mut observed);
+        assert_eq!(reconcile(&mut observed), "ferrymq:2", "it may be what puts them right");
+    }
+    with_pods(&mut observed, ["old"; 3], None);
+    assert_eq!(reconcile(&mut observed), "ferrymq:1", "they serve as they were, and nobody has approved");
+
+    for ordinal in 0..3 {
+        stop(ordinal, &mut observed);
+        assert_eq!(reconcile(&mut observed), "ferrymq:1", "orders-{ordinal} stops");
+    }
+    observed.pods.clear();
+    observed.brokers.clear();
+    observed.view = None;
+    assert_eq!(reconcile(&mut observed), "ferrymq:1", "all get it at once");
+    hang("old", &mut observed);
+    assert_eq!(reconcile(&mut observed), "ferrymq:1", "it is not let through again");
+
+    with_pods(&mut observed, ["old"; 3], None);
+    let id = overdue_of(MANUAL, &observed).update.unwrap().id;
+    let plan = approved_of(MANUAL, &observed, "ferrymq:1", Some(&id));
+    assert_eq!(plan.restart, Restart::Ask(2));
+    carry_out(MANUAL, &plan, &mut observed);
+    stop(2, &mut observed);
+    assert_eq!(reconcile(&mut observed), "ferrymq:2", "who was restarted gets it, though the approval is gone");
+}

@@ -520,6 +520,7 @@ fn no_broker_is_restarted_and_a_trial_stays_with_one_while_nothing_can_be_record
         Restart::Hold,
         "a refusal would be tried without a pause"
     );
+    assert_eq!(image_written(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &observed), "ferrymq:1", "none tries it");
 
     with_pods(&mut observed, ["old", "old", "new"], Some(&no_image()));
     for spec in [NEWER, UNSIGNED] {
