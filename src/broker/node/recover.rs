@@ -9,6 +9,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    future::ready,
     io,
     sync::{Arc, PoisonError},
     time::Duration,
@@ -18,7 +19,7 @@ use ferrymq_replication::{Damage, Group, NodeId, task};
 use futures::future::join_all;
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{
@@ -78,6 +79,9 @@ enum Found {
     Refusing,
     /// One whose data is of another ordinal.
     Misplaced,
+    /// One that takes connections, and does not answer: it opens its journal, or is held up. The proxy of a mesh takes none for
+    /// a pod that is gone, as that includes the handshake of TLS.
+    Silent,
     Nobody,
 }
 
@@ -120,6 +124,7 @@ impl Found {
             (_, Ok(Some(_))) => Self::Unsure,
             (_, Err(error)) if error.to_string().contains(ANOTHER_TOKEN) => Self::Refusing,
             (_, Err(error)) if error.to_string().contains(ANOTHER_VOLUME) => Self::Misplaced,
+            (Ok(None), _) | (_, Ok(None)) => Self::Silent,
             _ => Self::Nobody,
         }
     }
@@ -300,6 +305,13 @@ impl Inner {
                         "broker {ordinal} has data, and did not answer all that it was asked; try again"
                     )));
                 }
+                Found::Silent => {
+                    return Err(PlacementRefusal::Unavailable(format!(
+                        "broker {ordinal} takes connections and does not answer, as while it opens its journal, and may have \
+                         all its data; try again when it has started. To go on without what it has, stop it (its pod), and \
+                         keep it from starting"
+                    )));
+                }
                 Found::Refusing => {
                     return refused(format!(
                         "broker {ordinal} runs with another token than this one, and may have all its data; restart all \
@@ -424,13 +436,18 @@ impl Inner {
         self.answer_at(ordinal, hello, call).await.ok().flatten()
     }
 
-    /// What is answered at a node's place, or why the link failed; nothing where the answer is late or cannot be read.
+    /// What is answered at a node's place, or why the link failed; nothing where a connection is made, and the answer is late or
+    /// cannot be read.
     async fn answer_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> io::Result<Option<Reply>> {
         let address = self.address_of(ordinal);
         let found = link::find(&*self.settings.network, &address).await?;
-        let asked = link::ask(found, &address, hello, encode(call));
-        let Ok(answer) = timeout(ANSWERS_WITHIN, asked).await else { return Ok(None) };
-        Ok(decode(&answer?).ok())
+        let until = Instant::now() + ANSWERS_WITHIN;
+        let connection = timeout_at(until, found).await??;
+        let asked = link::ask(Box::pin(ready(Ok(connection))), &address, hello, encode(call));
+        match timeout_at(until, asked).await.map_err(io::Error::from).flatten() {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(None),
+            answer => Ok(decode(&answer?).ok()),
+        }
     }
 
     /// Notes what this node does at its next start, and ends the process for that: no link of before is open then.

@@ -1,3 +1,5 @@
+use std::future::pending;
+
 use bytes::Bytes;
 use ferrymq_replication::{Committed, LogEntry};
 use ferrymq_testkit::SimulatedDisk;
@@ -7,7 +9,7 @@ use super::*;
 use crate::{
     catalogue::NodeRecord,
     identity::Membership,
-    link::Receive,
+    link::{Lookup, Network, Receive, Stream, without_lookup},
     node::{
         Settings,
         fixture::{self, node_with, settings},
@@ -46,6 +48,41 @@ async fn a_node_that_has_not_opened_its_catalogue_yet_is_not_taken_for_one_that_
     leadership.wait_for(|now| now.leading).await.unwrap();
     assert!(matches!(node.look_for(1, place).await, Found::Opening));
     assert!(matches!(node.look_for(2, place).await, Found::Opening), "it came in the place of that one");
+}
+
+/// At place 1 connections are taken, and never read. At 2 none is ever made, and everywhere else each ends at once.
+struct Unanswered;
+
+impl Network for Unanswered {
+    fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a> {
+        without_lookup(async move {
+            // No hello fits into it.
+            let (input, output) = tokio::io::duplex(1);
+            match address {
+                "1" => Ok(Stream { input: Box::new(input), output: Box::new(output) }),
+                "2" => pending().await,
+                _ => Ok(Stream { input: Box::new(tokio::io::empty()), output: Box::new(tokio::io::sink()) }),
+            }
+        })
+    }
+}
+
+/// Shards that only it has would begin empty.
+#[tokio::test]
+async fn a_node_that_opens_its_journal_is_not_taken_for_gone() {
+    let (network, peer_address) = (Arc::new(Unanswered), "{ordinal}".to_owned());
+    let node = node_with(Settings { network, peer_address, ..settings(&SimulatedDisk::new(1)) }).await;
+    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    let group = fixture::catalogue_of(&node).await;
+    group.initialize(BTreeSet::from([1, 2, 3])).await.unwrap();
+    fixture::until(|| !group.view().sides.is_empty()).await;
+    tokio::time::pause();
+    let told = node.who_is_left(&BTreeMap::from([(1, 0), (2, 1), (3, 2)]), &group).await;
+    let is_refused = matches!(&told, Err(PlacementRefusal::Unavailable(why)) if why.starts_with("broker 1 takes"));
+    assert!(is_refused, "{told:?}");
+    // As behind the proxy of a mesh, which hangs or hangs up for a pod that is gone.
+    let (left, _) = node.who_is_left(&BTreeMap::from([(1, 0), (2, 2), (3, 3)]), &group).await.unwrap();
+    assert_eq!(left, BTreeSet::from([1]));
 }
 
 #[tokio::test]
