@@ -37,6 +37,8 @@ enum Part {
 struct Steps {
     running: FuturesUnordered<BoxFuture<'static, (u32, Part)>>,
     under_way: BTreeSet<(u32, Part)>,
+    /// The group in which scrubbing has found damage: its base is not renewed.
+    damaged: Option<u32>,
 }
 
 impl Steps {
@@ -86,7 +88,7 @@ impl Steps {
             if self.begin((held.id(), Part::Log), async move { group.archive(&to).await }) {
                 begun.push(held.id());
             }
-            if archiver.wants_base(held.id()) {
+            if archiver.wants_base(held.id()) && self.damaged != Some(held.id()) {
                 let (group, to) = (held.clone(), archiver.clone());
                 self.begin((held.id(), Part::Base), async move { group.renew_base(&to).await });
             }
@@ -105,6 +107,7 @@ impl Inner {
         let mut noted = BTreeMap::new();
         let (mut busy, mut steps) = (Vec::new(), Steps::default());
         while !self.is_stopping() {
+            steps.damaged = self.damaged_shard();
             if !busy.is_empty() && steps.during(timeout(AT_SPEED, often.tick())).await.is_err() {
                 steps.archive(&busy, &archiver).await;
                 continue;

@@ -63,6 +63,11 @@ impl Inner {
     pub(super) fn back_up_here(&self, shard: u32, backup: &str, step: BackupStep) -> Option<ShardBackup> {
         let archiver = self.archiver.as_ref()?;
         let held = self.held_group(shard).filter(Held::is_led)?;
+        if step == BackupStep::Base && self.damaged_shard() == Some(shard) {
+            let reason =
+                format!("scrubbing has found damage in it at broker {}, which leads it", self.settings.ordinal);
+            return Some(ShardBackup::Failed { reason });
+        }
         Some(match held {
             Held::Catalogue(group) => self.jobs.ask(backup, step, &group, archiver),
             Held::Shard(group) => self.jobs.ask(backup, step, &group, archiver),
@@ -425,6 +430,7 @@ fn view_of(backup: &Backup) -> BackupView {
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Base, Destination, Place};
+    use ferrymq_journal::ReadError;
     use ferrymq_testkit::SimulatedDisk;
 
     use super::*;
@@ -465,6 +471,21 @@ mod tests {
         }
         let prunes = Arc::strong_count(&archiver) - before;
         assert!((1..=2).contains(&prunes), "{prunes} have the archiver");
+    }
+
+    /// It would come to that place, and the node would set all of its data aside.
+    #[tokio::test]
+    async fn no_base_is_begun_of_a_shard_in_which_scrubbing_has_found_damage() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let node = node_that_archives_to(&directory).await;
+        catalogue_of(&node).await;
+        lead_catalogue(&node).await;
+        let damage = ReadError::Damaged { segment: 1, offset: 0, expected: 1, found: 2, path: "segment".into() };
+        let ask = || node.back_up_here(CATALOGUE_GROUP, "nightly", BackupStep::Base);
+        node.note_fault(CATALOGUE_GROUP, Some(&damage));
+        assert!(matches!(ask(), Some(ShardBackup::Failed { .. })));
+        node.note_fault(7, Some(&damage));
+        assert!(matches!(ask(), Some(ShardBackup::Running { .. })));
     }
 
     /// The cut may not be archived then; and to ask again does not help, as a leader remembers its answer.

@@ -66,6 +66,8 @@ pub struct ScrubFigures {
     pub damaged: bool,
     /// It stands at a place that the disk does not read.
     pub unreadable: bool,
+    /// The shard in which it stands at either.
+    pub shard: Option<u32>,
 }
 
 /// The parts of these logs, in the order in which a run of a node goes through them.
@@ -113,8 +115,15 @@ impl Inner {
     /// Whether another node can count on being filled by this one: all was read, nothing is known to be wrong, and it is not
     /// about to stop.
     pub(super) fn is_sound(&self) -> bool {
-        let ScrubFigures { ended, damaged, unreadable } = *self.scrub_figures();
+        let ScrubFigures { ended, damaged, unreadable, .. } = *self.scrub_figures();
         ended.is_some() && !damaged && !unreadable && self.willingness.accepts()
+    }
+
+    /// The shard in which the pass stands at damage. A base of it would come to that place, and have all data set aside, whether
+    /// that is safe or not.
+    pub(super) fn damaged_shard(&self) -> Option<u32> {
+        let ScrubFigures { damaged, shard, .. } = *self.scrub_figures();
+        shard.filter(|_| damaged)
     }
 
     /// Scrubs until the node stops.
@@ -177,10 +186,11 @@ impl Inner {
     }
 
     /// Notes what the pass stands at, and tells of it once; gives whether that is damage.
-    fn note_fault(&self, shard: u32, fault: Option<&ReadError>) -> bool {
+    pub(super) fn note_fault(&self, shard: u32, fault: Option<&ReadError>) -> bool {
         let damaged = matches!(fault, Some(ReadError::Damaged { .. }));
         let mut figures = self.scrub_figures();
-        let now = ScrubFigures { damaged, unreadable: fault.is_some() && !damaged, ..*figures };
+        let now =
+            ScrubFigures { damaged, unreadable: fault.is_some() && !damaged, shard: fault.map(|_| shard), ..*figures };
         let has_changed = std::mem::replace(&mut *figures, now) != now;
         drop(figures);
         match fault {

@@ -281,7 +281,7 @@ mod tests {
             sessions: 3,
             messages: MessageCounts { published: 7, published_bytes: 700, ..Default::default() },
             journal: ferrymq_journal::Statistics { syncs, live_bytes: 99, ..Default::default() },
-            scrub: ScrubFigures { ended: Some(5000), damaged: true, unreadable: false },
+            scrub: ScrubFigures { ended: Some(5000), damaged: true, unreadable: false, shard: Some(1) },
             short_of_disk: true,
             ..Default::default()
         };
