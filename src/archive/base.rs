@@ -67,6 +67,34 @@ impl Base {
         format!("{index:020}-{random:08x}")
     }
 
+    /// What stands in for the base that is to end a gap, so that the log can go on behind this entry before that is there. It has
+    /// no parts and is never whole, so no restore begins with it, and none goes over the gap: also of a build that takes it for a
+    /// base. Its name comes before that of a base at the same index, as long as that has another number than 0.
+    #[must_use]
+    pub fn stand_in(group: u32, (term, index): (u64, u64), gap: Gap, now: u64) -> Self {
+        Self {
+            group,
+            id: Self::id(index, 0),
+            term,
+            index,
+            last_command: None,
+            complete_from: u64::MAX,
+            complete_at: now,
+            log_from: index.saturating_add(1),
+            gap: Some(gap),
+            earlier_gap_at: None,
+            entry_parts: 0,
+            state_parts: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Whether it is one of [`Base::stand_in`].
+    #[must_use]
+    pub fn is_stand_in(&self) -> bool {
+        self.complete_from == u64::MAX
+    }
+
     /// Whether a base can have this name: one that [`Base::id`] makes, or that of a base which it replaces at the same index
     /// with one more random number behind it, so that it sorts later.
     pub(crate) fn is_id(id: &str) -> bool {

@@ -109,7 +109,9 @@ async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Optio
     let mut bases = read_to_restore(|| archive.bases(group)).await?;
     bases.retain(|id| Base::index_in(id).parse::<u64>().is_ok_and(|at| at >= index));
     for id in bases {
-        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)? {
+        if let Some(base) = unless_lost(read_to_restore(|| archive.base(group, &id)).await)?
+            && !base.is_stand_in()
+        {
             return Ok(Some(Mark::of_base(&base)));
         }
     }
@@ -118,7 +120,7 @@ async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Optio
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::Key;
+    use ferrymq_archive::{Gap, Key};
     use tempfile::TempDir;
 
     use super::*;
@@ -179,6 +181,7 @@ mod tests {
             ("elected", Base { term: 2, last_command: Some((1, 20)), ..base_at(2) }, true),
             ("further", Base { term: 2, last_command: Some((8, 90)), ..base_at(9) }, true),
             ("shorter", base_at(0), false),
+            ("stand-in", Base::stand_in(7, (1, 9), Gap { from: 1, complete_until: 10 }, 90), false),
             ("another-term", Base { term: 2, ..base_at(1) }, false),
             ("lower-term", Base { term: 0, ..base_at(9) }, false),
             ("only-elected", Base { term: 3, last_command: Some((0, 10)), ..base_at(2) }, false),

@@ -23,6 +23,8 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
     let bases = read_to_restore(|| archive.bases(group)).await?;
     // The log behind a base ends there, or where the first gap behind it begins.
     let (mut gap, mut ends) = (None, log_ends);
+    // Whether a base was read so far, and not only stand-ins; and whether none ends that gap.
+    let (mut has_base, mut is_open) = (false, false);
     // The last base that is lost, and its index.
     let mut lost: Option<(&String, u64)> = None;
     // Where only that one has the entries from `next` on, whoever restores names it, and goes on without it where that is wanted.
@@ -42,22 +44,35 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
             }
             base => base?,
         };
+        if base.is_stand_in() {
+            // What was behind its gap can be had with the base that is lost: it is left out only where that is wanted.
+            let lacks_its_base = upto == Upto::Latest && lost.is_some() && !has_base;
+            // Or it came late, and the next leader had the log.
+            if lacks_its_base || has_entry(archive, group, &firsts, base.index).await? {
+                continue;
+            }
+        } else {
+            has_base = true;
+        }
         if !serves(&base, upto) {
             // Those behind it are later still.
             might_serve = None;
         } else if base.is_whole(ends) {
             let missed = missed(lost.filter(|_| gap.is_none()), log_ends.max(base.index.saturating_add(1)));
             let source = ShardSource { group, base: missed.or_else(|| Some(id.clone())), upto, digest: None };
-            return with_end(archive, &firsts, log_ends, gap, source).await.map(Some);
-        } else {
+            return with_end(archive, &firsts, log_ends, (gap, is_open), source).await.map(Some);
+        } else if !base.is_stand_in() {
             unfinished = unfinished.or(Some(id));
         }
-        (gap, ends) = base.gap.map_or((gap, ends), |gap| (Some(gap), gap.from));
+        if let Some(told) = base.gap {
+            (gap, ends, is_open) = (Some(told), told.from, !has_base);
+        }
     }
     match (firsts.first(), might_serve, upto) {
         (Some(0), ..) => {
             let base = missed(lost.filter(|_| gap.is_none()), log_ends);
-            with_end(archive, &firsts, log_ends, gap, ShardSource { group, base, upto, digest: None }).await.map(Some)
+            let source = ShardSource { group, base, upto, digest: None };
+            with_end(archive, &firsts, log_ends, (gap, is_open), source).await.map(Some)
         }
         (None, ..) if bases.is_empty() => Ok(None),
         // No source begins with it: once it is put back, it may turn out to be of a later time.
@@ -71,6 +86,13 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
             None => SourceError::NoBase { group, reason: "its log does not go on behind any".to_owned() },
         }),
     }
+}
+
+/// Whether an entry can be read in the parts of a log that begin with these.
+async fn has_entry(archive: &Archive, group: u32, firsts: &[u64], index: u64) -> Result<bool, ArchiveError> {
+    let Some(first) = firsts.iter().copied().rfind(|first| *first <= index) else { return Ok(false) };
+    let part = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)?;
+    Ok(part.is_some_and(|part| part.next() > index))
 }
 
 /// What was found of a shard; or, where something may be left out, a base that lacks its log, what there is without one that is
@@ -103,7 +125,7 @@ async fn with_end(
     archive: &Archive,
     firsts: &[u64],
     log_ends: u64,
-    gap: Option<Gap>,
+    (gap, is_open): (Option<Gap>, bool),
     source: ShardSource,
 ) -> Result<ShardSource, SourceError> {
     let group = source.group;
@@ -112,8 +134,11 @@ async fn with_end(
     if let Some(gap) = gap {
         // A backup's base may lie in it, also where it begins with the log.
         let gap = Gap { from: gap.from.max(behind_base), ..gap };
-        let upto = before_gap(archive, group, firsts, gap, source.upto).await?;
-        return Ok(ShardSource { upto, ..source });
+        let upto = before_gap(archive, group, firsts, gap, source.upto).await;
+        if is_open && matches!(upto, Err(SourceError::Gap { .. })) {
+            return Err(SourceError::OpenGap { group, base: source.base, last: gap.from.saturating_sub(1) });
+        }
+        return Ok(ShardSource { upto: upto?, ..source });
     }
     let next = log_ends.max(behind_base);
     // The last part is lost: whoever replays it names it.
@@ -177,7 +202,7 @@ pub(crate) async fn base_before(archive: &Archive, source: &ShardSource) -> Resu
     let mut not_whole = None;
     while let Some(id) = earlier.pop() {
         match read_to_restore(|| archive.base(source.group, &id)).await {
-            Ok(base) if serves(&base, source.upto) => {
+            Ok(base) if !base.is_stand_in() && serves(&base, source.upto) => {
                 if has_its_log(archive, &base).await? {
                     return Ok(Some(id));
                 }
@@ -354,6 +379,71 @@ mod tests {
                 assert_eq!(end_of(&archive, upto).await, upto, "{case}");
             }
         }
+    }
+
+    /// Entries 2 to 9 of shard 7 are not archived, and a command at 110 is.
+    async fn with_stand_in(archive: &Archive) {
+        archive.put_base(&Base::stand_in(7, (1, 9), Gap { from: 2, complete_until: 50 }, 100)).await.unwrap();
+        archive.put_log(LogPart { first: 10, ..commands_at(&[110]) }).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_log_behind_a_stand_in_is_restored_only_with_a_base() {
+        let directory = TempDir::new().unwrap();
+        let archive = with_note(&directory, 50).await;
+        with_stand_in(&archive).await;
+        let latest = source(&archive, 7, Upto::Latest).await.unwrap().unwrap();
+        assert_eq!((latest.base, latest.upto), (None, Upto::Index(1)));
+        for upto in [Upto::Time(51), Upto::Time(200)] {
+            let found = source(&archive, 7, upto).await;
+            assert!(matches!(found, Err(SourceError::OpenGap { last: 1, .. })), "{found:?}");
+        }
+
+        let base = Base { complete_from: 10, complete_at: 120, ..base_at(9) };
+        archive.put_base(&base).await.unwrap();
+        for upto in [Upto::Latest, Upto::Time(200)] {
+            let found = source(&archive, 7, upto).await.unwrap().unwrap();
+            assert_eq!((found.base, found.upto), (Some(base.id.clone()), upto));
+        }
+        let within = source(&archive, 7, Upto::Time(115)).await;
+        assert!(matches!(within, Err(SourceError::Gap { .. })), "{within:?}");
+        assert_eq!(end_of(&archive, Upto::Time(50)).await, Upto::Index(1));
+    }
+
+    #[tokio::test]
+    async fn no_restore_ends_before_a_stand_in_unasked_where_the_base_behind_it_is_damaged() {
+        let directory = TempDir::new().unwrap();
+        let archive = with_note(&directory, 50).await;
+        with_stand_in(&archive).await;
+        std::fs::write(directory.path().join(archive.name_of_base(7, &Base::id(9, 1))), "damaged").unwrap();
+        let latest = source(&archive, 7, Upto::Latest).await.unwrap().unwrap();
+        let replay = Replay::open(&archive, &latest).await.unwrap();
+        let parts: Vec<_> = replay.parts(replay.first()).map(|part| part.is_ok()).collect().await;
+        assert_eq!(parts, [true, false], "what is missing is named");
+    }
+
+    #[tokio::test]
+    async fn a_stand_in_is_in_the_way_of_no_log_that_a_later_leader_had() {
+        let directory = TempDir::new().unwrap();
+        let archive = with_note(&directory, 50).await;
+        with_stand_in(&archive).await;
+        archive.put_log(LogPart { first: 2, ..commands_at(&[60; 7]) }).await.unwrap();
+        assert_eq!(end_of(&archive, Upto::Latest).await, Upto::Index(1), "one entry is missing");
+        archive.put_log(LogPart { first: 9, ..commands_at(&[70]) }).await.unwrap();
+        assert_eq!(end_of(&archive, Upto::Latest).await, Upto::Latest);
+    }
+
+    #[tokio::test]
+    async fn no_restore_begins_with_a_stand_in_also_where_no_base_is_whole() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let first = Base { complete_from: 5, ..base_at(1) };
+        archive.put_base(&first).await.unwrap();
+        with_stand_in(&archive).await;
+        let found = source(&archive, 7, Upto::Latest).await;
+        assert!(matches!(&found, Err(SourceError::Unfinished { base, .. }) if *base == first.id), "{found:?}");
+        let lost = ShardSource { group: 7, base: Some(Base::id(10, 1)), upto: Upto::Latest, digest: None };
+        assert_eq!(base_before(&archive, &lost).await.unwrap(), Some(first.id));
     }
 
     #[tokio::test]

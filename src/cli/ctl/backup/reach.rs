@@ -60,7 +60,8 @@ async fn of_shard(archive: &Archive, group: u32) -> Result<Reach, ArchiveError> 
     }
     let gap_of = |base: &Base| {
         let from = Some(base.gap?.complete_until).filter(|from| *from > 0);
-        Some(TimeGap { shard: group, from, to: Some(base.complete_at) })
+        let ends_it = bases.iter().find(|later| later.id >= base.id && !later.is_stand_in());
+        Some(TimeGap { shard: group, from, to: ends_it.map(|later| later.complete_at) })
     };
     let mut gaps: Vec<TimeGap> = bases.iter().filter_map(gap_of).collect();
     // The base of a backup that was made meanwhile says nothing of the gap.
@@ -131,6 +132,19 @@ mod tests {
         assert_eq!(of_cluster(&archive).await.unwrap().gaps, std::slice::from_ref(&open));
         archive.put_base(&Base { gap: Some(gap), ..base(20, 20, 200) }).await.unwrap();
         assert_eq!(of_cluster(&archive).await.unwrap().gaps, [TimeGap { to: Some(200), ..open }]);
+    }
+
+    #[tokio::test]
+    async fn a_gap_does_not_end_with_what_stands_in_for_its_base() {
+        let directory = tempfile::tempdir().unwrap();
+        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let archive = Archive::new(destination, "shop/orders/1", None);
+        archive.put_base(&base(10, 10, 100)).await.unwrap();
+        archive.put_base(&Base::stand_in(1, (1, 20), Gap { from: 11, complete_until: 150 }, 200)).await.unwrap();
+        let open = TimeGap { shard: 1, from: Some(150), to: None };
+        assert_eq!(of_cluster(&archive).await.unwrap().gaps, std::slice::from_ref(&open));
+        archive.put_base(&base(20, 20, 300)).await.unwrap();
+        assert_eq!(of_cluster(&archive).await.unwrap().gaps, [TimeGap { to: Some(300), ..open }]);
     }
 
     #[test]

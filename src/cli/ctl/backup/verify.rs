@@ -153,7 +153,15 @@ fn unfinished(archive: &Archive, bases: &[Base], log_ends: u64) -> Option<Findin
         }
         ends = base.gap.map_or(ends, |gap| gap.from);
     }
-    let Base { group, id, index, complete_from, .. } = bases.last()?;
+    let last = bases.last()?;
+    let Base { group, id, index, complete_from, .. } = last;
+    if last.is_stand_in() {
+        let why = format!(
+            "the log of shard {group} has a gap up to entry {index}, and no base before it serves: the one behind it is gone, \
+             or not archived yet"
+        );
+        return Some(Finding::missing(&archive.folder_of(*group), why));
+    }
     let from = log_ends.max(index.saturating_add(1));
     let why = format!(
         "entries {from} to {complete_from} of the log of shard {group} were written while its base {id} was made, and no \
