@@ -106,7 +106,9 @@ impl Archiver {
         // All of a group waits as long as it is not known where its archive ends.
         let next = |group: &u32| places.get(group).map_or(0, |place| place.next);
         let seen = backlogs.iter().filter_map(|(group, backlog)| backlog.since(next(group)));
-        seen.chain(places.values().filter_map(|place| place.waits_since)).min()
+        // What cannot be restored for want of a base does not count as archived.
+        let owed = places.values().filter_map(Place::owed).map(|owed| owed.since);
+        seen.chain(places.values().filter_map(|place| place.waits_since)).chain(owed).min()
     }
 
     /// A group that this node leads is applied up to this entry now. To be said also while its step is under way, which may
@@ -207,7 +209,8 @@ impl Archiver {
     /// All of these groups, which this node leads, were looked at.
     pub(crate) fn looked_at(&self, led: &[u32]) {
         let places = self.places();
-        let until = led.iter().map(|group| places.get(group).map(|place| place.until)).collect::<Option<Vec<u64>>>();
+        let until_of = |place: &Place| place.owed().map_or(place.until, |owed| owed.until);
+        let until = led.iter().map(|group| places.get(group).map(until_of)).collect::<Option<Vec<u64>>>();
         drop(places);
         // Where one is still being looked at, no more is known than before.
         let Some(until) = until else { return };
@@ -274,6 +277,9 @@ impl Archiver {
             let Some(found) = found.filter(|found| found.first == place.next) else {
                 drop(turn);
                 place = self.over_the_gap(group, place).await?;
+                self.keep(id, &place);
+                // At once: with what is in the gap, so much may be held that the next one begins.
+                group.hold_from(place.next).await?;
                 turn = self.turn().await;
                 reached = true;
                 continue;
@@ -364,30 +370,38 @@ impl Archiver {
         }
     }
 
-    /// What comes next is gone from here: a base is made, behind which the log goes on.
+    /// What comes next is gone from here: a base is made, behind which the log goes on. Where the log could not wait for the last
+    /// one, it goes on at once, and the base is owed: docs/decisions/0057-a-log-that-cannot-wait-for-its-base.md.
     async fn over_the_gap<M: Machine>(&self, group: &Group<M>, mut place: Place) -> Result<Place, ArchivingError> {
         // Where nothing was archived yet there is no gap in anything.
         let gap = place.has_begun().then_some(Gap { from: place.next, complete_until: place.until });
         let behind = base::Behind { log_from: None, gap, earlier_gap_at: place.gap_at, in_place_of: None };
-        let term = place.term;
+        let (term, is_outrun) = (place.term, place.is_outrun());
         let write = Box::pin(async move {
+            if let Some(gap) = gap.filter(|_| is_outrun) {
+                return base::stand_in(&self.contact, (group, term), gap).await;
+            }
             let _turn = base::turn(&self.gaps, group, term).await?;
-            base::write(&self.contact, (group, term), behind, |_| self.gets_on()).await
+            base::write(&self.contact, (group, term), behind, |_| self.gets_on()).await.map(|(base, _)| base)
         });
-        let (base, _) = match gap.map(|gap| GapNote { gap, committed: group.applied() }) {
-            Some(note) => note_during(&self.contact, group.id(), note, write).await?,
-            None => write.await?,
+        let written = match gap.map(|gap| GapNote { gap, committed: group.applied() }) {
+            Some(note) => note_during(&self.contact, group.id(), note, write).await,
+            None => write.await,
         };
+        if matches!(written, Err(ArchivingError::Outrun(_))) {
+            place.note_outrun();
+            return Ok(place);
+        }
+        let base = written?;
         if base.gap.is_some() {
             let mut figures = locked(&self.figures);
             figures.gaps += 1;
             figures.last_gap_at = Some(group.time());
             tracing::warn!(shard = group.id(), from = place.next, to = base.index, "the archive has a gap");
         }
-        place.begin_anew(base.bytes);
-        place.gap_at = base.last_gap_at();
+        place.begin_behind(&base);
         place.go_on_at(base.index + 1, base.term);
-        (place.unbroken_from, place.is_torn) = (place.next, false);
+        place.is_torn = false;
         Ok(place)
     }
 
@@ -397,7 +411,7 @@ impl Archiver {
         Ok(base::patiently(&self.contact, 0, || archive.put_backup(backup)).await?)
     }
 
-    /// So much of the log of a group was archived since its last base that another one is due.
+    /// A base of a group is owed; or so much of its log was archived since the last one that another one is due.
     pub(crate) fn wants_base(&self, group: u32) -> bool {
         !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::wants_base)
     }
@@ -405,7 +419,9 @@ impl Archiver {
     /// Makes a base of a group while its log goes on.
     pub(crate) async fn renew_base<M: Machine>(&self, group: &Group<M>) {
         let term = group.leadership().borrow().term;
-        let Ok(_turn) = base::turn(&self.renewals, group, term).await else { return };
+        let is_owed = self.places().get(&group.id()).and_then(Place::owed).is_some();
+        let turns = if is_owed { &self.gaps } else { &self.renewals };
+        let Ok(_turn) = base::turn(turns, group, term).await else { return };
         // Looked at only now: where there was a gap one was made meanwhile, and the log goes on behind that.
         let place = self.places().get(&group.id()).filter(|place| place.wants_base()).cloned();
         let Some(place) = place else { return };
@@ -413,7 +429,7 @@ impl Archiver {
             base::Behind { log_from: Some(place.next), gap: None, earlier_gap_at: place.gap_at, in_place_of: None };
         let written = base::write(&self.contact, (group, place.term), behind, |_| self.gets_on()).await;
         if let Some((base, _)) = self.contact.note(written) {
-            place.begin_anew(base.bytes);
+            place.has_base(&base);
         }
     }
 

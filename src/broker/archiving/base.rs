@@ -62,7 +62,8 @@ pub(super) async fn write<M: Machine>(
 ) -> Result<(Base, String), ArchivingError> {
     let archive = &contact.archive().await?;
     let mut state = group.base().await?;
-    let random: u32 = rand::random();
+    // 0 is that of a stand-in.
+    let random = rand::random::<u32>().max(1);
     let id = Base::id(state.last().1, random);
     let id = match &behind.in_place_of {
         // A restore begins with the one whose name comes last.
@@ -92,6 +93,10 @@ async fn write_parts<M: Machine>(
     let (mut bytes, mut next, mut entry_parts) = (0, 0, 0);
     loop {
         leads(group, leading)?;
+        // Nothing is archived while the base of a gap is written: what is not held any more is not going to be.
+        if behind.gap.is_some() && group.held_from() > index + 1 {
+            return Err(ArchivingError::Outrun(number));
+        }
         let entries = state.entries(next, PART_BYTES).await?;
         let Some((last, _)) = entries.last() else { break };
         next = last + 1;
@@ -150,6 +155,25 @@ async fn write_parts<M: Machine>(
     patiently(contact, 0, || archive.put_base(&base)).await?;
     tracing::info!(shard = number, index, bytes, ?gap, "a base is in the archive");
     Ok((base, digest.finish()))
+}
+
+/// Writes what stands in for the base of a gap, of a group that this node leads in this term: the log goes on behind all that is
+/// committed now.
+pub(super) async fn stand_in<M: Machine>(
+    contact: &Contact,
+    (group, term): (&Group<M>, u64),
+    gap: Gap,
+) -> Result<Base, ArchivingError> {
+    let archive = contact.archive().await?;
+    // Who leads has committed an entry of its own term, so the last one is of that.
+    let index = catch_up(group, term).await?;
+    let last_command = last_command(group, index).await?;
+    let stand_in = Base { last_command, ..Base::stand_in(group.id(), (term, index), gap, group.time()) };
+    // It is tried once, and right after this: a later leader may have the log, and would know nothing of one that comes late.
+    in_time(group.id(), committed_now(group, term)).await?;
+    archive.put_base(&stand_in).await?;
+    tracing::info!(shard = group.id(), index, "the log goes on behind a gap, and its base follows");
+    Ok(stand_in)
 }
 
 /// Index and time of the last command up to this entry, where it is here still, and not far before it.

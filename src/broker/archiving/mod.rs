@@ -15,7 +15,7 @@
 //! | `backlog.rs` | since when that waits |
 //! | `astray.rs` | shards of which the archive has what this cluster has not |
 //! | `contact.rs` | whether the archive does what is asked, and when it may be asked again |
-//! | `base.rs` | a base, written |
+//! | `base.rs` | a base, written; or what stands in for it |
 //! | `gap.rs` | a gap, noted in the archive while its base is written |
 //! | `job.rs`, `cut.rs` | a shard's part in a backup: as a task, and what is made |
 //! | `noted.rs` | how far each group's log was archived, noted for the next start |
@@ -147,6 +147,9 @@ pub(crate) enum ArchivingError {
     /// Something else is in the place of what is to be archived.
     #[error(transparent)]
     Astray(#[from] Astray),
+    /// The log that waited for a base was let go of, and that base is of no use without it.
+    #[error("more came in shard {0} than may wait for the base that ends its gap")]
+    Outrun(u32),
     /// Some of the log was let go of between a backup's base and its end.
     #[error("the archive got a gap in shard {0} while its backup was made; it begins anew")]
     Broken(u32),

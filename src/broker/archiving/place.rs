@@ -24,6 +24,15 @@ const BUSY: Duration = Duration::from_secs(1);
 /// How many entries before the last one of the archive are compared at most. Each may be a part of its own, which is read.
 const MOST_BEFORE: u64 = 16;
 
+/// The log goes on behind a gap, and none of it can be restored before there is a base.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Owed {
+    /// What was confirmed before this time is before the gap, in milliseconds since 1970; 0 where that is not known.
+    pub(super) until: u64,
+    /// Since when this leader knows that something waits.
+    pub(super) since: Instant,
+}
+
 /// Where the archive of a group ends, and what waits behind that.
 #[derive(Debug, Clone)]
 pub(super) struct Place {
@@ -36,6 +45,10 @@ pub(super) struct Place {
     pub(super) unbroken_from: u64,
     /// When the last gap ended, in milliseconds since 1970.
     pub(super) gap_at: Option<u64>,
+    /// The base at `unbroken_from` is of no use before `next` is this entry.
+    whole_at: u64,
+    /// As of the last stand-in for a base. It counts until there is a base at `unbroken_from`, or behind that.
+    owed: Option<Owed>,
     /// What is there behind `next` is damaged, and nothing can go in its place.
     pub(super) is_torn: bool,
     /// The last base that was found is damaged.
@@ -52,6 +65,8 @@ pub(super) struct Place {
     since_base: Arc<AtomicU64>,
     /// Bytes of the last base.
     base_bytes: Arc<AtomicU64>,
+    /// The entry behind the base that has the most; 0 where none is known.
+    behind_base: Arc<AtomicU64>,
     /// Others know that it is archived up to here.
     pub(super) told: u64,
 }
@@ -70,6 +85,8 @@ impl Place {
             term_before: 0,
             unbroken_from: 0,
             gap_at: None,
+            whole_at: 0,
+            owed: None,
             is_torn: false,
             lost_base: false,
             until: 0,
@@ -78,6 +95,7 @@ impl Place {
             full_at: None,
             since_base: Arc::default(),
             base_bytes: Arc::default(),
+            behind_base: Arc::default(),
             told: u64::MAX,
         };
         let (mut last_base, mut last_part) = (None, None);
@@ -87,10 +105,8 @@ impl Place {
                 place.lost_base = true;
                 continue;
             };
-            place.begin_anew(base.bytes);
-            place.unbroken_from = base.index + 1;
+            place.begin_behind(&base);
             place.go_on_at(base.log_from, if base.log_from > base.index { base.term } else { 0 });
-            place.gap_at = base.last_gap_at();
             last_base = Some(base);
             break;
         }
@@ -182,10 +198,42 @@ impl Place {
         (self.next, self.term_before, self.waits_since, self.waiting) = (next, term_before, None, (0, next));
     }
 
-    /// A base of so many bytes was made.
-    pub(super) fn begin_anew(&self, bytes: u64) {
+    /// The log counts from behind this base on, or behind what stands in for one.
+    pub(super) fn begin_behind(&mut self, base: &Base) {
+        if base.is_stand_in() {
+            let until = base.gap.map_or(0, |gap| gap.complete_until);
+            let since = self.waits_since.unwrap_or_else(Instant::now);
+            self.owed = self.owed().or(Some(Owed { until, since }));
+            // Where a gap comes though the log does not wait, the archive is too slow for both: then the base goes first.
+            self.whole_at = 0;
+        } else {
+            self.has_base(base);
+            self.whole_at = if base.complete_from == base.index { 0 } else { base.complete_from + 1 };
+        }
+        self.unbroken_from = base.index + 1;
+        self.gap_at = base.last_gap_at();
+    }
+
+    /// A base was made.
+    pub(super) fn has_base(&self, base: &Base) {
         self.since_base.store(0, Ordering::Relaxed);
-        self.base_bytes.store(bytes, Ordering::Relaxed);
+        self.base_bytes.store(base.bytes, Ordering::Relaxed);
+        self.behind_base.fetch_max(base.index + 1, Ordering::Relaxed);
+    }
+
+    /// A base was given up, as the log behind it was let go of.
+    pub(super) fn note_outrun(&mut self) {
+        self.whole_at = u64::MAX;
+    }
+
+    /// A gap that begins now leaves the last base without the log that it needs, and so it would be with the next one.
+    pub(super) fn is_outrun(&self) -> bool {
+        self.next < self.whole_at
+    }
+
+    /// The base that is owed. One that was begun before the gap does not count, whenever it is finished.
+    pub(super) fn owed(&self) -> Option<Owed> {
+        self.owed.filter(|_| self.behind_base.load(Ordering::Relaxed) < self.unbroken_from)
     }
 
     /// So many bytes of the log were archived.
@@ -193,10 +241,10 @@ impl Place {
         self.since_base.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// A restore would have to go through so much of the log that another base is better.
+    /// One is owed; or a restore would have to go through so much of the log that another base is better.
     pub(super) fn wants_base(&self) -> bool {
         let after = BASE_AFTER_BYTES.max(self.base_bytes.load(Ordering::Relaxed).saturating_mul(2));
-        self.since_base.load(Ordering::Relaxed) >= after
+        self.owed().is_some() || self.since_base.load(Ordering::Relaxed) >= after
     }
 
     /// Enough waits for a part of its own.

@@ -4,6 +4,7 @@ mod cut_off;
 mod gaps;
 mod histories;
 mod lost_answers;
+mod outrun;
 mod turns;
 
 use std::{

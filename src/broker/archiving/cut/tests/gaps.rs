@@ -3,7 +3,7 @@
 use super::*;
 use crate::archiving::{fixture::base_at, place};
 
-async fn until(is_so: impl Fn() -> bool) {
+pub(super) async fn until(is_so: impl Fn() -> bool) {
     while !is_so() {
         sleep(Duration::from_millis(20)).await;
     }
