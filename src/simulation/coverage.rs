@@ -10,6 +10,8 @@ use crate::Fault;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     counts: BTreeMap<Fault, (u64, u64)>,
+    /// Stand-ins for bases in the archives of runs that came to their end.
+    pub(crate) stand_ins: u64,
 }
 
 impl Coverage {
@@ -34,6 +36,7 @@ impl Coverage {
             count.0 += thrown;
             count.1 += hit;
         }
+        self.stand_ins += other.stand_ins;
     }
 
     /// How often a kind was thrown, and how often it hit something.
@@ -42,13 +45,13 @@ impl Coverage {
         self.counts.get(&fault).copied().unwrap_or_default()
     }
 
-    /// A line for each kind.
+    /// A line for each kind, and one for stand-ins.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let line = |fault: &Fault| {
             let (thrown, hit) = self.of(*fault);
             format!("{:<20} thrown {thrown:>6}, hit something {hit:>6}", format!("{fault:?}"))
         };
-        Fault::ALL.iter().map(line).collect()
+        Fault::ALL.iter().map(line).chain([format!("stand-ins for bases in archives: {}", self.stand_ins)]).collect()
     }
 }

@@ -198,7 +198,13 @@ async fn run(
     if coverage.of(Fault::FilledWhileCleaned) == (0, 0) {
         free(&mut world).await?;
     }
-    check(&world, history)
+    check(&world, history)?;
+    // Last, so that it changes no story.
+    if let Some(store) = world.store.clone() {
+        coverage.stand_ins = store.stand_ins().await.map_err(|error| world.failure(error))?;
+        story.tell(format_args!("stand-ins for bases in the archive: {}", coverage.stand_ins));
+    }
+    Ok(())
 }
 
 /// Throws faults of a few kinds for a while.

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use ferrymq_archive::{Archive, Destination};
+use ferrymq_archive::{Archive, ArchiveError, Destination};
 use ferrymq_broker::{ArchiveOpener, Archiving};
 
 /// The folder of the cluster.
@@ -30,6 +30,17 @@ impl Store {
     /// Whether it is out of reach, from now on.
     pub(crate) fn set_away(&self, away: bool) {
         self.away.store(away, Ordering::Relaxed);
+    }
+
+    /// How often a log went on behind a gap before the base that ends it.
+    pub(crate) async fn stand_ins(&self) -> Result<u64, ArchiveError> {
+        let mut count = 0;
+        for group in self.archive.groups().await? {
+            for id in self.archive.bases(group).await? {
+                count += u64::from(self.archive.base(group, &id).await?.is_stand_in());
+            }
+        }
+        Ok(count)
     }
 
     /// What opens it.
