@@ -205,8 +205,10 @@ impl<M: Machine> Group<M> {
             store.has_opened(id, &log);
             let network =
                 Network { group: id, transport: transport.clone(), log: log.clone(), outgoing: outgoing.clone() };
-            let raft = Raft::new(node, config, network, log.clone(), host).await.map_err(io::Error::other)?;
-            let raft = Arc::new(raft);
+            log.set_opening(true);
+            let raft = Raft::new(node, config, network, log.clone(), host).await;
+            log.set_opening(false);
+            let raft = Arc::new(raft.map_err(io::Error::other)?);
             Self::tick_only_while_it_goes_on(&raft, &log, &unanswered);
             // Openraft tells of no members until its task has run, which it has once it answers anything.
             raft.is_initialized().await.map_err(io::Error::other)?;

@@ -22,7 +22,7 @@ use std::{
     ops::Range,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -74,6 +74,8 @@ pub(crate) struct GroupLog {
     kept_to: Arc<AtomicU64>,
     /// Has a receiver for each call of [`GroupLog::keep_sent`] whose records wait for the disk.
     keeping: watch::Sender<()>,
+    /// See [`GroupLog::set_opening`].
+    is_opening: Arc<AtomicBool>,
     on_disk: watch::Sender<OnDisk>,
     failure: Failure,
     pub(crate) patience: Patience,
@@ -95,6 +97,7 @@ impl GroupLog {
             held_from,
             kept_to,
             keeping: watch::Sender::new(()),
+            is_opening: Arc::default(),
             on_disk,
             failure,
             patience,

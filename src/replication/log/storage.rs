@@ -4,6 +4,7 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
+    sync::atomic::Ordering,
     vec,
 };
 
@@ -21,7 +22,7 @@ use crate::{
     blocking::blocking,
     codec,
     log_index::{ENTRY, LogIndex, Slot, TRUNCATE},
-    types::{Entry, LogId, Types, Vote, log_id},
+    types::{Entry, LogId, Payload, Types, Vote, log_id},
 };
 
 /// Bytes of entries that are given to a follower, or applied, at a time.
@@ -41,6 +42,25 @@ impl GroupLog {
         // Not by the one thread of `reading`: commits can wait for this, and would wait behind snapshots and the archive then.
         let log = self.clone();
         blocking(move || log.read_slots(wanted)).await
+    }
+
+    /// Says whether openraft is opening the replica. It looks for members in all of the log behind the snapshot then, and asks for
+    /// 64 entries at once, which can be a gigabyte: of several entries it is given only those that name members.
+    ///
+    /// None of these is applied: see `read_committed`. What is applied or sent later is read in other ways, and always whole.
+    pub(crate) fn set_opening(&self, is_opening: bool) {
+        self.is_opening.store(is_opening, Ordering::Release);
+    }
+
+    /// Those of the entries from `start` on, before `end`, that name members. The others are in memory only a few at a time.
+    async fn read_members(&self, mut start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let mut members = Vec::new();
+        loop {
+            let read = self.read(start, end, READ_BYTES).await?;
+            let Some(last) = read.last() else { return Ok(members) };
+            start = last.log_id.index + 1;
+            members.extend(read.into_iter().filter(|entry| matches!(entry.payload, Payload::Membership(_))));
+        }
     }
 
     /// The slots that [`GroupLog::read`] reads, each with its index.
@@ -184,7 +204,12 @@ impl RaftLogReader<Types> for GroupLog {
         range: R,
     ) -> Result<Vec<Entry>, io::Error> {
         let ((start, end), (first, _)) = (ends(&range), self.index().range());
-        self.read(start.max(first), end, usize::MAX).await
+        let start = start.max(first);
+        // A single one is asked for to learn its term.
+        if self.is_opening.load(Ordering::Acquire) && end.saturating_sub(start) > 1 {
+            return self.read_members(start, end).await;
+        }
+        self.read(start, end, usize::MAX).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -206,6 +231,12 @@ impl RaftLogStorage<Types> for GroupLog {
 
     async fn get_log_reader(&mut self) -> Self {
         self.clone()
+    }
+
+    /// Never known, so that openraft applies nothing while it opens a replica. It would read that as it looks for members, and pass
+    /// over commands: see [`GroupLog::set_opening`].
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        Ok(None)
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
@@ -267,7 +298,7 @@ impl RaftLogStorage<Types> for GroupLog {
 
 #[cfg(test)]
 mod tests {
-    use std::{path::Path, pin::pin, sync::Arc};
+    use std::{collections::BTreeSet, path::Path, pin::pin, sync::Arc};
 
     use ferrymq_journal::{Journal, Options, SystemDisk};
     use ferrymq_testkit::SimulatedDisk;
@@ -278,7 +309,7 @@ mod tests {
         blocking::one_thread,
         damage::Failure,
         log_index::LogIndex,
-        types::{Command, Payload},
+        types::{Command, Membership},
     };
 
     #[test]
@@ -300,6 +331,34 @@ mod tests {
             log.truncate_after(Some(log_id(1, 0))).await.unwrap();
             assert!(applied.next().await.unwrap().is_err());
         });
+    }
+
+    #[tokio::test]
+    async fn the_search_for_members_at_a_start_keeps_no_commands_and_all_else_gets_them_whole() {
+        let disk = Arc::new(SimulatedDisk::new(1));
+        let options = Options { segment_bytes: 4 << 20, ..Options::default() };
+        let journal = Journal::open(disk, Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+        let mut log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
+        let large = Payload::Normal(Command::whole(0, Bytes::from(vec![0; 3 << 20])));
+        let members =
+            |voter: u64| Payload::Membership(Membership::new_with_defaults(vec![BTreeSet::from([voter])], [5]));
+        let payloads = [members(1), large.clone(), large.clone(), members(2), large];
+        let all: Vec<Entry> =
+            (0..).zip(payloads).map(|(index, payload)| Entry { log_id: log_id(1, index), payload }).collect();
+        log.append(all.clone(), IOFlushed::noop()).await.unwrap();
+        log.on_disk(log_id(1, 4)).await.unwrap();
+        log.save_committed(Some(log_id(1, 4))).await.unwrap();
+
+        let mut reader = log.get_log_reader().await;
+        log.set_opening(true);
+        assert_eq!(log.read_committed().await.unwrap(), None, "openraft would apply what it is given next");
+        assert_eq!(reader.try_get_log_entries(0..5).await.unwrap(), [all[0].clone(), all[3].clone()]);
+        assert_eq!(reader.try_get_log_entries(1..=1).await.unwrap(), all[1..2]);
+        assert_eq!(reader.limited_get_log_entries(0, 2).await.unwrap(), all[..2]);
+        let applied: Vec<Entry> = reader.entries_stream(0..5).await.map(Result::unwrap).collect().await;
+        assert_eq!(applied, all);
+        log.set_opening(false);
+        assert_eq!(reader.try_get_log_entries(0..5).await.unwrap(), all);
     }
 
     /// A thread that waits for the disk sends no heartbeats.
