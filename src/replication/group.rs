@@ -127,7 +127,7 @@ pub struct Group<M: Machine> {
     incoming: Mutex<Incoming>,
     /// Snapshots that are on their way to others.
     outgoing: Outgoing,
-    /// Held while the log is kept short.
+    /// Held while the log is kept short, and while some of it is written again.
     upkeep: tokio::sync::Mutex<Upkeep>,
     /// The last index that was asked to be purged.
     purged_to: AtomicU64,

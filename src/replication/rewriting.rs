@@ -21,15 +21,21 @@ const LOOKED_AT_A_TIME: usize = 16_384;
 
 impl<M: Machine> Group<M> {
     /// Writes again what is needed of segments before this one.
+    ///
+    /// Each step looks anew where entries lie, so the log may be shortened between two. No purge is asked for within one: a copy that
+    /// came with a snapshot could be read before its entry is applied, and take the place of the whole one after that is purged. One
+    /// that was asked for before may be done at any time.
     pub(crate) async fn rewrite(&self, clean_before: u64) -> io::Result<()> {
         let mut passed = Again::default();
         let mut next = self.log.keeps_before(clean_before).then_some(0);
         while let Some(from) = next {
+            let Some(_step) = self.step_of_upkeep().await else { return Ok(()) };
             // Asked each time: publishers may take the room meanwhile.
             next = self.rewrite_some(self.store.clean_now(clean_before), from, &mut passed).await?;
         }
         let mut next = self.log.begins_before(clean_before).then_some(0);
         while let Some(from) = next {
+            let Some(_step) = self.step_of_upkeep().await else { return Ok(()) };
             next = self.move_some(self.store.clean_now(clean_before), from).await?;
         }
         Ok(())

@@ -32,6 +32,7 @@
 //! | `placement.rs` | emptying a node, and letting go of shards |
 //! | `removals.rs` | shards whose data is being removed from this node |
 //! | `upkeep.rs` | what is put right again and again: links, replicas, members, leaders |
+//! | `short_logs.rs` | how the logs of all replicas are kept short, and their journal small |
 //! | `shard_queues.rs` | the queues that upkeep makes, deletes and clears in the shards that this node leads |
 //! | `reconfigure.rs` | the members of the groups that this node leads |
 //! | `lost.rs` | shards of which nothing is left, or too little |
@@ -101,6 +102,7 @@ mod restore;
 mod scrubbing;
 mod search;
 mod shard_queues;
+mod short_logs;
 mod sparing;
 mod start;
 mod statistics;

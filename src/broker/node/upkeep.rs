@@ -26,9 +26,6 @@ const OFTEN: Duration = Duration::from_millis(250);
 pub(super) const SOMETIMES: Duration = Duration::from_secs(5);
 /// The longest time after which a replica is tried again that could not be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
-/// made anew.
-const SHORTEN: Duration = Duration::from_secs(1);
 /// The room for what was held once is let go of this often, and leaders hear whether a disk is short.
 const SHRINK: Duration = Duration::from_secs(1);
 
@@ -387,27 +384,6 @@ impl Inner {
         }
         self.replicas.write().unwrap_or_else(PoisonError::into_inner).insert(shard, replica);
         Ok(())
-    }
-
-    /// Keeps the journal small until the node stops. Nothing else waits for that: it waits for the disk, which may be full.
-    async fn keep_logs_short(self: Arc<Self>) {
-        let mut turns = interval(SHORTEN);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while !self.is_stopping() {
-            turns.tick().await;
-            self.store.upkeep();
-            let clean_before = self.store.clean_before();
-            if let Some(open) = self.catalogue.get()
-                && let Err(error) = open.group.upkeep(clean_before).await
-            {
-                tracing::warn!(%error, "the catalogue's log was not shortened");
-            }
-            for (shard, replica) in self.all_replicas() {
-                if let Err(error) = replica.group.upkeep(clean_before).await {
-                    tracing::warn!(shard, %error, "a shard's log was not shortened");
-                }
-            }
-        }
     }
 }
 

@@ -8,7 +8,7 @@ use ferrymq_testkit::SimulatedDisk;
 use ferrymq_wire::Write as _;
 use futures::{
     FutureExt as _,
-    future::{BoxFuture, join_all},
+    future::{BoxFuture, join_all, join3},
 };
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use tokio::{sync::oneshot, task::coop::unconstrained, time::timeout};
@@ -249,6 +249,32 @@ async fn nothing_that_cleaning_writes_counts_as_written_by_others() {
     let after = group.store.to_clean();
     assert!(after.written_again > 0);
     assert_eq!(after.written, before.written);
+    group.stop().await;
+}
+
+#[tokio::test]
+async fn a_log_is_shortened_between_two_steps_of_its_cleaning() {
+    let group = with_kept_entries().await;
+    let written = || group.store.to_clean().written_again;
+    // Until both wait for it, in this order.
+    let held = group.upkeep.lock().await;
+    let shortened = async {
+        group.shorten(0).await.unwrap();
+        written()
+    };
+    let (cleaned, by_then, ()) = join3(group.rewrite(u64::MAX), shortened, async move { drop(held) }).await;
+    cleaned.unwrap();
+    assert!(0 < by_then && by_then < written(), "{by_then} of {}", written());
+    group.stop().await;
+}
+
+/// It would lie behind the mark of what was forgotten.
+#[tokio::test]
+async fn cleaning_writes_no_more_of_a_replica_that_is_let_go_of() {
+    let group = with_kept_entries().await;
+    group.upkeep.lock().await.closed = true;
+    group.rewrite(u64::MAX).await.unwrap();
+    assert_eq!(group.store.to_clean().written_again, 0);
     group.stop().await;
 }
 

@@ -3,6 +3,7 @@
 use std::{io, sync::atomic::Ordering};
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
+use tokio::sync::MutexGuard;
 
 use super::Group;
 use crate::{log::Scrub, machine::Machine};
@@ -22,7 +23,7 @@ const ENTRIES_HELD: u64 = 262_144;
 
 /// What is known of how the log was kept short.
 #[derive(Default)]
-pub(super) struct Upkeep {
+pub(crate) struct Upkeep {
     /// Bytes that it had taken when the last snapshot was made.
     snapshot_at: u64,
     /// It was given back, and may be another one's.
@@ -30,20 +31,33 @@ pub(super) struct Upkeep {
 }
 
 impl<M: Machine> Group<M> {
-    /// Keeps the log short and the journal small: makes a snapshot where the log has grown, or holds a segment that is
-    /// old, or another replica does not take the last one; writes again what is needed of segments before `clean_before`. To be
-    /// called a few times a second.
-    ///
-    /// Entries behind a snapshot that is on its way to another replica stay, as long as the journal and memory can spare that.
+    /// Keeps the log short and the journal small: does [`Group::shorten`], and writes again what is needed of segments before
+    /// `clean_before`, which can take minutes. To be called a few times a second.
     ///
     /// # Errors
     ///
     /// The journal failed, or an entry that is needed cannot be read.
     pub async fn upkeep(&self, clean_before: u64) -> io::Result<()> {
-        let mut upkeep = self.upkeep.lock().await;
-        if upkeep.closed {
-            return Ok(());
-        }
+        self.shorten(clean_before).await?;
+        self.rewrite(clean_before).await
+    }
+
+    /// Held for one step of upkeep; none where the replica was let go of.
+    pub(crate) async fn step_of_upkeep(&self) -> Option<MutexGuard<'_, Upkeep>> {
+        let upkeep = self.upkeep.lock().await;
+        (!upkeep.closed).then_some(upkeep)
+    }
+
+    /// Begins a snapshot where the log has grown, or holds a segment that is old or before `clean_before`, or another replica does
+    /// not take the last one; purges the log behind that. Beside [`Group::upkeep`] it waits for one write of that at most.
+    ///
+    /// Entries behind a snapshot that is on its way to another replica stay, as long as the journal and memory can spare that.
+    ///
+    /// # Errors
+    ///
+    /// The disk failed, or the replica has stopped.
+    pub async fn shorten(&self, clean_before: u64) -> io::Result<()> {
+        let Some(mut upkeep) = self.step_of_upkeep().await else { return Ok(()) };
         // A leader sends its snapshot again until it has arrived. The next one may have the log, and send none in its place.
         let term = self.log.index().vote().map_or(0, |vote| vote.leader_id.term);
         self.remove_incoming_before(term).await?;
@@ -83,7 +97,7 @@ impl<M: Machine> Group<M> {
         if self.purged_to.fetch_max(upto, Ordering::Relaxed) < upto {
             self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
         }
-        self.rewrite(clean_before).await
+        Ok(())
     }
 
     /// Its log, to be scrubbed. For one step: it does not follow later snapshots.

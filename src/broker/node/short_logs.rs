@@ -1,0 +1,98 @@
+//! How the logs of all replicas are kept short, and their journal small.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join;
+use tokio::{
+    sync::oneshot,
+    time::{MissedTickBehavior, interval, timeout},
+};
+
+use super::Inner;
+
+/// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
+/// made anew.
+const SHORTEN: Duration = Duration::from_secs(1);
+
+impl Inner {
+    /// Keeps the journal small until the node stops. Nothing else waits for that: it waits for the disk, which may be full.
+    pub(super) async fn keep_logs_short(self: Arc<Self>) {
+        let mut turns = interval(SHORTEN);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while !self.is_stopping() {
+            turns.tick().await;
+            self.store.upkeep();
+            // Once for all of the turn: until its end, what was written again counts as of no use where it lay.
+            let clean_before = self.store.clean_before();
+            // Cleaning can take minutes, and a start applies all that came since the last snapshots.
+            beside(self.shorten_and_clean(clean_before), || self.shorten_logs(clean_before)).await;
+        }
+    }
+
+    async fn shorten_and_clean(&self, clean_before: u64) {
+        if let Some(open) = self.catalogue.get()
+            && let Err(error) = open.group.upkeep(clean_before).await
+        {
+            tracing::warn!(%error, "the catalogue's log was not shortened");
+        }
+        for (shard, replica) in self.all_replicas() {
+            if let Err(error) = replica.group.upkeep(clean_before).await {
+                tracing::warn!(shard, %error, "a shard's log was not shortened");
+            }
+        }
+    }
+
+    async fn shorten_logs(&self, clean_before: u64) {
+        self.store.upkeep();
+        if let Some(open) = self.catalogue.get()
+            && let Err(error) = open.group.shorten(clean_before).await
+        {
+            tracing::warn!(%error, "the catalogue's log was not shortened");
+        }
+        for (shard, replica) in self.all_replicas() {
+            if let Err(error) = replica.group.shorten(clean_before).await {
+                tracing::warn!(shard, %error, "a shard's log was not shortened");
+            }
+        }
+    }
+}
+
+/// Does the `work`, and the other thing after each [`SHORTEN`] for as long as that lasts. Neither is cut off: a purge that was noted,
+/// and not asked for, is not asked for again.
+async fn beside<F: Future<Output = ()>>(work: impl Future<Output = ()>, other: impl Fn() -> F) {
+    let (lasts, mut ended) = oneshot::channel::<()>();
+    let working = async move {
+        work.await;
+        drop(lasts);
+    };
+    let meanwhile = async move {
+        while timeout(SHORTEN, &mut ended).await.is_err() {
+            other().await;
+        }
+    };
+    join(working, meanwhile).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn logs_are_shortened_while_a_long_cleaning_lasts_and_a_short_one_waits_for_nothing() {
+        let shortened = &Cell::new(0_u32);
+        let shorten = move || async move {
+            sleep(SHORTEN / 5).await;
+            shortened.set(shortened.get() + 1);
+        };
+        let since = Instant::now();
+        beside(sleep(SHORTEN / 2), shorten).await;
+        assert!(shortened.get() == 0 && since.elapsed() < SHORTEN);
+        // It ends during the third.
+        beside(sleep(SHORTEN * 7 / 2), shorten).await;
+        assert_eq!(shortened.get(), 3);
+    }
+}
