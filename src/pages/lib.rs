@@ -11,6 +11,7 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `table.rs` | [`Table`]: rows by key, found by anything that grows with the key |
+//! | `list.rs` | the list of a table's pages, in parts where it is long |
 //! | `page.rs` | a page: open, packed, or on the disk |
 //! | `row.rs` | [`Row`], and the integers that rows are packed with |
 //! | `store.rs` | [`PageStore`]: where pages go that nobody looks at |
@@ -18,6 +19,7 @@
 //! Invariant: how rows are kept changes nothing of what is read, as long as the store gives back what it took. One that
 //! cannot says so by [`PageStore::is_broken`], and nothing that was read since may be believed.
 
+mod list;
 mod page;
 mod row;
 mod store;

@@ -13,6 +13,13 @@ pub struct Sizes {
     pub open_pages: usize,
 }
 
+impl Sizes {
+    /// Pages in one part of their list, at most: 1,024 as a rule, and few where pages are small, as in tests.
+    pub(crate) fn part_pages(self) -> usize {
+        self.page_rows * 8
+    }
+}
+
 impl Default for Sizes {
     fn default() -> Self {
         Self { page_rows: 128, open_pages: 16 }

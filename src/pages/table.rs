@@ -2,7 +2,7 @@
 
 use std::{cell::Cell, collections::VecDeque, fmt, ops::RangeInclusive, sync::Arc};
 
-use crate::{PageStore, Row, Sizes, page::Page};
+use crate::{PageStore, Row, Sizes, list::List, page::Page};
 
 /// Rows in which nothing is that may be among the last ones before they are left out.
 const VOID_ROWS: usize = 16;
@@ -23,7 +23,7 @@ impl At {
 /// Rows in the order of their keys.
 pub struct Table<R> {
     /// None is empty.
-    pages: VecDeque<Page<R>>,
+    pages: List<Page<R>>,
     /// Fewer than two pages would have.
     last: VecDeque<R>,
     sizes: Sizes,
@@ -53,7 +53,7 @@ impl<R> Table<R> {
     #[must_use]
     pub fn new(store: Option<Arc<dyn PageStore>>) -> Self {
         let sizes = store.as_ref().map_or_else(Sizes::default, |store| store.sizes());
-        let (pages, last, opened) = (VecDeque::new(), VecDeque::new(), Vec::new());
+        let (pages, last, opened) = (List::new(), VecDeque::new(), Vec::new());
         Self { pages, last, sizes, voids: 0, opened, looked: Cell::default(), store }
     }
 
@@ -144,7 +144,7 @@ impl<R: Row> Table<R> {
     /// Rows from a place on.
     #[must_use]
     pub fn iter_from(&self, at: At) -> Iter<'_, R> {
-        Iter { table: self, at, unpacked: None }
+        Iter { table: self, at, page: self.pages.get(at.page), unpacked: None }
     }
 
     /// All rows.
@@ -178,7 +178,7 @@ impl<R: Row> Table<R> {
         let rows = std::mem::replace(&mut self.last, behind);
         if let Some(mut page) = Page::new(rows) {
             page.pack(self.store.as_ref());
-            self.pages.push_back(page);
+            self.pages.insert(self.pages.len(), page, self.sizes.part_pages());
         }
     }
 
@@ -266,7 +266,7 @@ impl<R: Row> Table<R> {
 
     /// Removes the first rows, up to the first one in which something is.
     pub fn leave_out_front(&mut self) {
-        while let Some(page) = self.pages.front_mut() {
+        while let Some(page) = self.pages.get_mut(0) {
             // In a cold one, something is in each.
             if page.open_rows().is_none() {
                 return;
@@ -292,25 +292,24 @@ impl<R: Row> Table<R> {
         self.retain_among(0..=u64::MAX, is);
     }
 
-    /// The same for the rows with these keys; all others stay. Pages that are empty then go together: each that goes by itself moves
-    /// all on one side of it, which is megabytes in the middle of a long table.
+    /// The same for the rows with these keys; all others stay.
     pub fn retain_among(&mut self, keys: RangeInclusive<u64>, mut is: impl FnMut(&R) -> bool) {
         let mut stays = |row: &R| !keys.contains(&row.key()) || is(row);
         let end = self.pages.partition_point(|page| page.first.key() <= *keys.end());
         let first = self.pages.partition_point(|page| page.first.key() <= *keys.start()).min(end).saturating_sub(1);
         self.looked.take();
-        let mut empty_from = first;
-        for at in first..end {
+        let mut at = first;
+        for _ in first..end {
             let Some(page) = self.pages.get_mut(at) else { break };
             let key = page.first.key();
             self.opened.retain(|opened| *opened != key);
             page.open().retain(&mut stays);
             if page.pack(self.store.as_ref()) {
-                self.pages.swap(empty_from, at);
-                empty_from += 1;
+                at += 1;
+            } else {
+                self.pages.remove(at);
             }
         }
-        self.pages.drain(empty_from..end);
         self.last.retain(stays);
         self.voids = self.last.iter().filter(|row| row.is_void()).count();
         self.shrink();
@@ -364,7 +363,7 @@ impl<R: Row> Table<R> {
     /// Puts a row before all others into the first page: rows that come in reverse would else have a page each.
     fn insert_first(&mut self, row: R) {
         self.open(0);
-        if let Some(page) = self.pages.front_mut() {
+        if let Some(page) = self.pages.get_mut(0) {
             let before = std::mem::replace(&mut page.first, row.clone()).key();
             self.opened.retain(|key| *key != before);
             self.opened.push(row.key());
@@ -376,7 +375,7 @@ impl<R: Row> Table<R> {
     fn add(&mut self, at: usize, rows: VecDeque<R>) {
         if let Some(page) = Page::new(rows) {
             self.opened.push(page.first.key());
-            self.pages.insert(at, page);
+            self.pages.insert(at, page, self.sizes.part_pages());
         }
     }
 
@@ -413,9 +412,6 @@ impl<R: Row> Table<R> {
         if self.last.capacity() > 64 && self.last.len() < self.last.capacity() / 4 {
             self.last.shrink_to(self.last.len() * 2);
         }
-        if self.pages.capacity() > 64 && self.pages.len() < self.pages.capacity() / 4 {
-            self.pages.shrink_to(self.pages.len() * 2);
-        }
     }
 }
 
@@ -445,7 +441,9 @@ impl<R> fmt::Debug for Table<R> {
 pub struct Iter<'a, R> {
     table: &'a Table<R>,
     at: At,
-    /// The page, where that is cold.
+    /// The page of that place, so that a long list is not searched for each row; none behind the pages.
+    page: Option<&'a Page<R>>,
+    /// Its rows, where it is cold.
     unpacked: Option<Box<Unpacked<R>>>,
 }
 
@@ -454,7 +452,7 @@ impl<R: Row> Iterator for Iter<'_, R> {
 
     fn next(&mut self) -> Option<R> {
         loop {
-            let page = self.table.pages.get(self.at.page);
+            let page = self.page;
             let rows = match (page, page.map_or(Some(&self.table.last), Page::open_rows)) {
                 (_, Some(rows)) => rows,
                 (Some(page), None) => &self.unpacked.get_or_insert_with(|| self.table.unpacked(page)).rows,
@@ -467,6 +465,7 @@ impl<R: Row> Iterator for Iter<'_, R> {
             page?;
             self.unpacked = None;
             self.at = At { page: self.at.page + 1, row: 0 };
+            self.page = self.table.pages.get(self.at.page);
         }
     }
 }

@@ -76,6 +76,8 @@ enum Act {
     /// Puts so many rows at the end.
     Push(u16),
     Insert(u16),
+    /// Puts in so many keys that follow each other, from about there on: pages are split, and parts of their list.
+    Fill(u16, u16),
     /// Empties so many rows from about there on, each of a few.
     Empty(u16, u16),
     Remove(u16),
@@ -93,6 +95,7 @@ fn act() -> impl Strategy<Value = Act> {
     prop_oneof![
         4 => (0..3000_u16).prop_map(Act::Push),
         4 => any::<u16>().prop_map(Act::Insert),
+        2 => (any::<u16>(), 0..600_u16).prop_map(|(from, count)| Act::Fill(from, count)),
         3 => (any::<u16>(), 0..700_u16).prop_map(|(from, count)| Act::Empty(from, count)),
         2 => any::<u16>().prop_map(Act::Remove),
         2 => (0..600_u16).prop_map(Act::PopFront),
@@ -123,6 +126,24 @@ impl Both {
         self.map.insert(self.next, self.next * 7);
     }
 
+    fn insert(&mut self, key: u64) {
+        let before = self.table.insert(Pair { key, value: 3 });
+        let expected = self.map.insert(key, 3);
+        // One in which nothing was may have been left out.
+        assert_eq!(before.map_or(0, |row| row.value), expected.unwrap_or(0));
+        self.next = self.next.max(key);
+    }
+
+    /// How many pages lie elsewhere in memory after this.
+    fn moved_by(&mut self, change: impl FnOnce(&mut Self)) -> usize {
+        let address = |page: &Page<Pair>| std::ptr::from_ref(page).addr();
+        let before: BTreeMap<u64, usize> =
+            self.table.pages.iter().map(|page| (page.first.key, address(page))).collect();
+        change(self);
+        let pages = self.table.pages.iter();
+        pages.filter(|page| before.get(&page.first.key).is_some_and(|old| *old != address(page))).count()
+    }
+
     /// A key within those that there were.
     fn key(&self, of: u16) -> u64 {
         u64::from(of) * (self.next + 1) / u64::from(u16::MAX)
@@ -131,13 +152,10 @@ impl Both {
     fn act(&mut self, act: &Act) {
         match *act {
             Act::Push(rows) => (0..rows).for_each(|_| self.push()),
-            Act::Insert(of) => {
-                let key = self.key(of);
-                let before = self.table.insert(Pair { key, value: 3 });
-                let expected = self.map.insert(key, 3);
-                // One in which nothing was may have been left out.
-                assert_eq!(before.map_or(0, |row| row.value), expected.unwrap_or(0));
-                self.next = self.next.max(key);
+            Act::Insert(of) => self.insert(self.key(of)),
+            Act::Fill(from, count) => {
+                let from = self.key(from);
+                (from..from + u64::from(count)).for_each(|key| self.insert(key));
             }
             Act::Empty(from, count) => {
                 let from = self.key(from);
@@ -265,4 +283,27 @@ fn rows_that_come_in_reverse_share_their_pages() {
     both.check();
     assert!(both.table.pages.len() < 100, "{} pages", both.table.pages.len());
     assert!(both.table.pages.iter().filter_map(Page::open_rows).count() <= both.table.sizes.open_pages);
+}
+
+/// So a start finds the entries that cleaning has written again, behind newer ones, and then lets go of those that are not needed.
+#[test]
+fn rows_that_come_and_go_in_the_middle_of_a_long_table_move_few_pages() {
+    let mut both = Both::new(Some(Arc::new(Shelf::default()) as Arc<dyn PageStore>));
+    (1..=1500).chain(20_001..=21_500).for_each(|key| both.insert(key));
+    let pages = both.table.pages.len();
+    assert!(pages > 900, "{pages} pages");
+    for key in 10_000..10_600 {
+        let moved = both.moved_by(|both| both.insert(key));
+        assert!(moved < 100, "{moved} pages were moved for a row");
+    }
+    assert!(both.table.pages.len() > pages + 150);
+    both.check();
+    for from in (10_000..10_600_u64).step_by(30) {
+        let keys = from..=from + 29;
+        both.map.retain(|key, _| !keys.contains(key));
+        let moved = both.moved_by(|both| both.table.retain_among(keys, |_| false));
+        assert!(moved < 100, "{moved} pages were moved for thirty rows");
+    }
+    assert!(both.table.pages.len() < pages + 10);
+    both.check();
 }
