@@ -27,6 +27,7 @@
 //! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
 //! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
 //! | `source/absent.rs` | the shards that a restore needs, and of which an archive has nothing |
+//! | `source/backed_up.rs` | whether a restore to the last moment, or to a time, has all that the backups before it have |
 //! | `source/brought_back.rs` | whether the shards of an archive may be of two histories |
 //! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
 //! | `source/gone.rs` | shards that went after the time that is restored to, and whose archives may end before it |

@@ -94,6 +94,22 @@ pub enum SourceError {
         /// The last entry that is there.
         last: u64,
     },
+    /// The archive of a shard ends before a backup does that was completed before what is wanted.
+    #[error(
+        "the archive of shard {group} ends with entry {last}, though it had entry {cut} when backup {backup} was made, as in \
+         a copy that is not complete; let the rest be copied, restore from an earlier backup, or do without what is missing \
+         (allowPartial)"
+    )]
+    BehindBackup {
+        /// The shard; 0 is the catalogue.
+        group: u32,
+        /// The last entry that would be restored.
+        last: u64,
+        /// The name of the backup.
+        backup: String,
+        /// The last entry that this has.
+        cut: u64,
+    },
     /// It has nothing of that time: the cluster was not there yet, or not archived.
     #[error("the archive in {0} begins later than that; restore to a later time, or from a backup")]
     Later(String),
