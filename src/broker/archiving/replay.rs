@@ -1,9 +1,13 @@
 //! The log of a shard, read back from an archive: in order, without a hole, up to the end that is wanted.
 
+use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart};
-use futures::{Stream, StreamExt as _, stream};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 
-use super::{read_to_restore, reading::unless_lost};
+use super::{place::PART_BYTES, read_to_restore, reading::unless_lost};
 use crate::catalogue::{ShardSource, Upto};
 
 /// Parts that are read ahead.
@@ -40,6 +44,19 @@ pub(crate) struct Replay {
     firsts: Vec<u64>,
     /// Parts before this entry may have been pruned while they were listed.
     pruned_before: u64,
+}
+
+/// A part that was listed, by its first entry.
+type Listed = (u64, Result<LogPart, ArchiveError>);
+
+/// A log that is being read.
+struct Reading<'a> {
+    /// The parts that begin before this entry were passed over.
+    from: u64,
+    /// The others, as far as they have not come yet.
+    rest: BoxStream<'a, Listed>,
+    /// The entry that comes next.
+    next: u64,
 }
 
 impl Replay {
@@ -98,59 +115,91 @@ impl Replay {
         Ok(next.checked_sub(1).filter(|_| is_all))
     }
 
-    /// The entries from `next` on, part by part, up to the end that is wanted. Nothing comes after an error.
-    pub(crate) fn parts(&self, next: u64) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
-        self.parts_behind(self.parts_before(next), next)
+    /// The entries from `next` on, part by part, up to the end that is wanted. Nothing comes after an error. Who has stopped
+    /// reading, at whichever entry, gets all with this that would have come.
+    pub(crate) fn parts(&self, next: u64) -> BoxStream<'_, Result<LogPart, ReplayError>> {
+        let from = self.firsts.iter().copied().rfind(|first| *first <= next).unwrap_or(0);
+        let reading = Some(self.reading(from, next));
+        stream::unfold(reading, move |reading| async move { self.next_part(reading?).await }).boxed()
     }
 
-    /// How many of the parts that were listed are not read for the entries from `next` on.
-    pub(crate) fn parts_before(&self, next: u64) -> usize {
-        self.firsts.partition_point(|first| *first <= next).saturating_sub(1)
+    fn reading(&self, from: u64, next: u64) -> Reading<'_> {
+        let passed = self.firsts.partition_point(|first| *first < from);
+        Reading { from, rest: self.read(self.firsts.iter().skip(passed).copied()), next }
     }
 
-    /// The entries from `next` on, of the parts behind so many. Who has stopped reading goes on with this, and counts those that
-    /// came: where parts overlap, the last one that begins before an entry need not be the one that goes furthest.
-    pub(crate) fn parts_behind(
-        &self,
-        skipped: usize,
-        next: u64,
-    ) -> impl Stream<Item = Result<LogPart, ReplayError>> + Send + '_ {
-        let firsts = self.firsts.iter().skip(skipped).copied();
+    fn read<'a>(&'a self, firsts: impl Iterator<Item = u64> + Send + 'a) -> BoxStream<'a, Listed> {
         let read =
             move |first| async move { (first, read_to_restore(|| self.archive.log_part(self.group, first)).await) };
-        let read = stream::iter(firsts).map(read).buffered(AHEAD).map(Some);
-        // The end of the list is looked at as well: it may be too early.
-        let read = read.chain(stream::iter([None]));
-        read.scan(Some(next), |next, part| {
-            let at = *next;
-            // All of it came with an earlier one, or with the base.
-            if matches!((at, &part), (Some(at), Some((_, Ok(inside)))) if inside.next() < at) {
-                return std::future::ready(Some(None));
+        stream::iter(firsts).map(read).buffered(AHEAD).boxed()
+    }
+
+    /// What comes next, and how it goes on where it does.
+    async fn next_part<'a>(
+        &'a self,
+        mut reading: Reading<'a>,
+    ) -> Option<(Result<LogPart, ReplayError>, Option<Reading<'a>>)> {
+        let next = reading.next;
+        if matches!(self.upto, Upto::Index(upto) if next > upto) {
+            return None;
+        }
+        loop {
+            let listed = reading.rest.next().await;
+            let breaks_off = match &listed {
+                // All of it came with an earlier one, or with the base.
+                Some((_, Ok(inside))) if inside.next() < next => continue,
+                Some((first, read)) => *first > next || read.as_ref().is_err_and(ArchiveError::is_lost),
+                None => true,
+            };
+            if breaks_off {
+                // Reads that are begun ahead would keep their turns at a directory meanwhile.
+                reading.rest = stream::empty().boxed();
+                match self.passed_part_with(next, reading.from).await {
+                    Ok(Some(from)) => {
+                        reading = self.reading(from, next);
+                        continue;
+                    }
+                    Ok(None) => {}
+                    Err(error) => return Some((Err(error.into()), None)),
+                }
             }
-            let part = at.and_then(|at| self.wanted_of(at, part));
-            *next = part
-                .as_ref()
-                .and_then(|part| part.as_ref().ok())
-                .filter(|(_, more)| *more)
-                .map(|(part, _)| part.next());
-            std::future::ready(at.map(|_| part.map(|part| part.map(|(part, _)| part))))
-        })
-        .filter_map(std::future::ready)
+            return Some(match self.wanted_of(next, listed)? {
+                Ok((part, more)) => {
+                    reading.next = part.next();
+                    (Ok(part), more.then_some(reading))
+                }
+                Err(error) => (Err(error), None),
+            });
+        }
+    }
+
+    /// The last part that begins before `from` and has this entry. Parts overlap where a leader that had lost its place wrote
+    /// one late: the last one that begins before an entry need not be the one that goes furthest.
+    async fn passed_part_with(&self, index: u64, from: u64) -> Result<Option<u64>, ArchiveError> {
+        let passed = self.firsts.partition_point(|first| *first < from);
+        let mut earlier = self.read(self.firsts.iter().take(passed).rev().copied());
+        let (mut before, mut bytes) = (from, 0_usize);
+        // Such a part has all entries in between, and is only so large.
+        while bytes <= PART_BYTES {
+            let Some((first, read)) = earlier.next().await else { break };
+            let Some(part) = unless_lost(read)? else { continue };
+            if part.next() > index {
+                return Ok(Some(first));
+            }
+            for (_, entry) in (first..before).zip(&part.entries) {
+                bytes += entry.command.as_ref().map_or(0, Bytes::len);
+            }
+            before = first;
+        }
+        Ok(None)
     }
 
     /// What is wanted of a part, and whether more may be; nothing where the end was before it.
-    fn wanted_of(
-        &self,
-        next: u64,
-        read: Option<(u64, Result<LogPart, ArchiveError>)>,
-    ) -> Option<Result<(LogPart, bool), ReplayError>> {
+    fn wanted_of(&self, next: u64, read: Option<Listed>) -> Option<Result<(LogPart, bool), ReplayError>> {
         let hole = |before| {
             let name = self.archive.name_of_log(self.group, next);
             ReplayError::Hole { group: self.group, from: next, before, name }
         };
-        if matches!(self.upto, Upto::Index(upto) if next > upto) {
-            return None;
-        }
         let Some((first, read)) = read else {
             return match self.upto {
                 Upto::Index(upto) => Some(Err(hole(upto.saturating_add(1)))),
@@ -222,7 +271,7 @@ async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, Arch
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::Gap;
+    use ferrymq_archive::{Gap, Key};
     use tempfile::TempDir;
 
     use super::*;
@@ -315,22 +364,41 @@ mod tests {
         assert_eq!(parts, [(0, 10), (10, 12)]);
     }
 
-    /// A leader that had lost its place wrote the first and the third late.
+    /// Leaders that had lost their places wrote the first two late.
     #[tokio::test]
-    async fn who_stops_reading_goes_on_with_the_same_part_where_parts_overlap() {
+    async fn who_goes_on_at_any_entry_gets_all_the_rest_where_parts_overlap() {
         let directory = TempDir::new().unwrap();
         let archive = archive_in(&directory);
-        for (first, next) in [(0, 10), (5, 20), (10, 12), (20, 22)] {
+        for (first, next, end) in [(0, 10, 10), (5, 20, 20), (7, 10, 20), (10, 12, 20), (20, 22, 22)] {
             let entries = (first..next).map(|time| Entry { term: 1, time, command: None }).collect();
             archive.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
+            for upto in [Upto::Latest, Upto::Index(end - 1)] {
+                let source = ShardSource { group: 7, base: None, upto, digest: None };
+                let replay = Replay::open(&archive, &source).await.unwrap();
+                for from in 0..=end {
+                    let parts: Vec<LogPart> = replay.parts(from).map(Result::unwrap).collect().await;
+                    let times: Vec<u64> = parts.iter().flat_map(|part| &part.entries).map(|entry| entry.time).collect();
+                    assert_eq!(times, (from..end).collect::<Vec<u64>>(), "{upto:?}");
+                }
+            }
         }
-        let source = ShardSource { group: 7, base: None, upto: Upto::Latest, digest: None };
+    }
+
+    /// Else each attempt at a log with a hole would read all of it again.
+    #[tokio::test]
+    async fn no_part_is_read_again_that_begins_too_early_to_have_the_next_entry() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let key = Key::new(b"a key of more than 16 bytes").unwrap();
+        let unreadable = Archive::new(archive.destination().clone(), archive.cluster(), Some(key));
+        for (first, to, bytes) in [(0, &unreadable, 1), (1, &archive, PART_BYTES + 1), (2, &archive, 1)] {
+            let entries = vec![Entry { term: 1, time: 1, command: Some(Bytes::from(vec![0_u8; bytes])) }];
+            to.put_log(LogPart { group: 7, first, term_before: 1, entries }).await.unwrap();
+        }
+        let source = ShardSource { group: 7, base: None, upto: Upto::Index(9), digest: None };
         let replay = Replay::open(&archive, &source).await.unwrap();
-        for (came, next, wanted) in [(1, 10, vec![(10, 20), (20, 22)]), (2, 20, vec![(20, 22)])] {
-            let parts = replay.parts_behind(came, next).map(Result::unwrap);
-            let parts: Vec<_> = parts.map(|part| (part.first, part.next())).collect().await;
-            assert_eq!(parts, wanted);
-        }
+        let parts: Vec<_> = replay.parts(2).collect().await;
+        assert!(matches!(&parts[..], [Ok(_), Err(ReplayError::Hole { from: 3, .. })]), "{parts:?}");
     }
 
     /// A leader that lacked the log wrote it late; the next one had the log, and had gone on with that.

@@ -256,24 +256,22 @@ impl Inner {
         kept: fn(Bytes) -> Bytes,
         progress: &mut Progress,
     ) -> Result<(), RestoreError> {
-        let next = replica.group.refilled_to();
-        let mut passed = replay.parts_before(next);
-        let mut parts = std::pin::pin!(replay.parts_behind(passed, next));
+        let mut parts = replay.parts(replica.group.refilled_to());
         let mut has_waited = false;
         while let Some(part) = parts.next().await {
             let entries = committed(part?, kept);
-            // One part is taken after each wait, though other shards may have taken the room by then.
+            // One part with entries is taken after each wait, though other shards may have taken the room by then.
             let may_wait = !has_waited && !entries.entries.is_empty();
-            has_waited = may_wait && progress.room.awaited(self.store.cleaned_for_room()).is_some();
-            if has_waited {
+            if may_wait && progress.room.awaited(self.store.cleaned_for_room()).is_some() {
                 // It is read again then: reads that are begun ahead would run out of time, and keep their turns at a directory.
-                parts.set(replay.parts_behind(passed, entries.first));
+                parts = replay.parts(entries.first);
                 drop(entries);
                 progress.room.wait(|| self.store.cleaned_for_room()).await;
+                has_waited = true;
                 continue;
             }
+            has_waited &= entries.entries.is_empty();
             replica.group.refill(entries).await?;
-            passed += 1;
             self.got_on(replica, 0, progress).await;
         }
         Ok(())

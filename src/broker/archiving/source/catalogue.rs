@@ -48,7 +48,7 @@ pub(super) async fn replay_catalogue(
         from.base = base_before(archive, &from).await?;
     };
     let mut heirs = machine.catalogue.heirs.clone();
-    let mut parts = std::pin::pin!(replay.parts(replay.first()));
+    let mut parts = replay.parts(replay.first());
     while let Some(part) = parts.next().await {
         match part {
             Ok(part) => apply(&mut machine, part, &mut heirs)?,
