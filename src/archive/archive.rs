@@ -1,5 +1,6 @@
 //! The objects of one cluster, by what they are.
 
+mod cluster;
 mod gaps;
 
 use std::{
@@ -13,7 +14,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Backup, Base, ClusterRecord, Destination, DestinationError, Key, LogPart, NeededEntry, Put, Trouble, base,
+    Backup, Base, Destination, DestinationError, Key, LogPart, NeededEntry, Put, Trouble, base,
     sealed::{self, ObjectError, Problem},
     sealer::on_its_thread,
 };
@@ -22,7 +23,7 @@ use crate::{
 ///
 /// | object | what is in it |
 /// |---|---|
-/// | `<cluster>/cluster` | a [`ClusterRecord`] |
+/// | `<cluster>/cluster` | a [`ClusterRecord`](crate::ClusterRecord) |
 /// | `<cluster>/shards/<group>/log/<first index>` | a [`LogPart`] |
 /// | `<cluster>/shards/<group>/base/<id>/<number>` | a part of a [`Base`] |
 /// | `<cluster>/shards/<group>/base/<id>/going` | nothing of worth: [`Archive::note_going`] |
@@ -464,27 +465,6 @@ impl Archive {
         self.get(&self.name_of_removal(&backup.name, made_for)).await.is_ok()
     }
 
-    /// Says whose archive it is; once. Gives who it is of.
-    ///
-    /// # Errors
-    ///
-    /// [`ArchiveError`]: it cannot be written there, or the record that is there cannot be read.
-    pub async fn put_cluster(&self, record: &ClusterRecord) -> Result<ClusterRecord, ArchiveError> {
-        match self.put_json(self.name_of_cluster(), record).await? {
-            Put::Written => Ok(record.clone()),
-            Put::Exists => self.cluster_record().await,
-        }
-    }
-
-    /// Whose archive it is.
-    ///
-    /// # Errors
-    ///
-    /// [`ArchiveError`].
-    pub async fn cluster_record(&self) -> Result<ClusterRecord, ArchiveError> {
-        self.get_json(&self.name_of_cluster()).await
-    }
-
     async fn put(&self, name: String, pack: impl FnOnce(&mut BytesMut) + Send + 'static) -> Result<Put, ArchiveError> {
         let (key, named) = (self.key.clone(), name.clone());
         let sealed = on_its_thread(move |tools| sealed::seal(&named, pack, key.as_ref(), tools)).await;
@@ -495,6 +475,10 @@ impl Archive {
 
     async fn get(&self, name: &str) -> Result<Bytes, ArchiveError> {
         let object = self.destination.get(name).await?;
+        self.open(name, object).await
+    }
+
+    async fn open(&self, name: &str, object: Bytes) -> Result<Bytes, ArchiveError> {
         let (key, named) = (self.key.clone(), name.to_owned());
         let opened = on_its_thread(move |_| sealed::open(&named, &object, key.as_ref())).await;
         let failed = || ObjectError { name: name.to_owned(), problem: Problem::Failed("decompression") };

@@ -9,6 +9,7 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `archive.rs` | [`Archive`]: the objects of one cluster, by what they are |
+//! | `archive/cluster.rs` | whose archive it is, and whether its destination writes over what is there |
 //! | `archive/gaps.rs` | the notes of gaps that no base ends yet |
 //! | `base.rs` | [`Base`]: the state of a shard at an index |
 //! | `backup.rs` | [`Backup`]: a base and an index for each shard |

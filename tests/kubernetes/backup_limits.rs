@@ -133,7 +133,7 @@ async fn what_cannot_be_archived_is_told_at_once_and_the_cluster_serves() {
     println!("said: no-time: {why}");
     assert!(why.contains("spec.backup.schedule"), "{why}");
     for (name, says) in [
-        ("nobody", "cannot write"),
+        ("nobody", "cannot read"),
         ("no-bucket", "nowhere"),
         ("not-let-in", "SignatureDoesNotMatch"),
         ("no-key", "encryption-key"),

@@ -18,7 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_archive::{Archive, ArchiveError, Destination, Entry, LogPart, Place, Put, Secret, Trouble};
+use ferrymq_archive::{Archive, ArchiveError, ClusterRecord, Destination, Entry, LogPart, Place, Put, Secret, Trouble};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, copy_bidirectional};
 
@@ -223,6 +223,16 @@ async fn parts_are_written_once_and_found_in_order() {
     archive.remove_log(3, 11).await.unwrap();
     assert_eq!(archive.log_from(3, 7).await.unwrap(), [101]);
     assert_eq!(trouble(&archive.log_part(3, 11).await.unwrap_err()), Some(Trouble::NotFound));
+}
+
+#[tokio::test]
+#[ignore = "needs a server: cargo xtask test backups"]
+async fn a_store_that_knows_conditional_writes_is_not_said_to_write_over() {
+    let store = Store::start();
+    let archive = store.archive(SECRET);
+    let record = ClusterRecord { cluster_id: "d1c5".to_owned(), name: "orders".to_owned(), began_at: 1 };
+    assert_eq!(archive.put_cluster(&record).await.unwrap(), record);
+    assert!(!archive.writes_over().await.unwrap());
 }
 
 #[tokio::test]

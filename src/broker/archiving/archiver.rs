@@ -137,8 +137,8 @@ impl Archiver {
         self.progress.load(Ordering::Relaxed)
     }
 
-    /// Says whose archive it is, and since when. That it is found out at once whether anything can be written there is the point
-    /// of it.
+    /// Says whose archive it is, and since when. So it is found out at once whether it is within reach and, where it is new,
+    /// whether anything can be written there.
     pub(crate) async fn begin(&self, cluster_id: &str, now: u64) -> bool {
         let begun = self.try_begin(cluster_id, now).await;
         self.contact.note(begun).is_some()
@@ -150,6 +150,17 @@ impl Archiver {
         let archive = self.archive().await?;
         let there = archive.put_cluster(&record).await?;
         if there.cluster_id == record.cluster_id {
+            // Nothing waits for this: a store may refuse in any way what is there already, by a policy or a lock.
+            let writes_over = archive.writes_over().await.unwrap_or_else(|error| {
+                tracing::info!(%error, "whether the store knows conditional writes (If-None-Match) was not found out");
+                false
+            });
+            // Archiving goes on there: an archive in which a late part may leave a hole is better than none.
+            if writes_over {
+                let place = archive.destination().place();
+                tracing::warn!(%place, "the store ignores conditional writes (If-None-Match): the archive may get holes");
+            }
+            locked(&self.figures).writes_over = writes_over;
             return Ok(());
         }
         Err(ArchivingError::Open(format!(
@@ -447,3 +458,6 @@ impl Archiver {
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+#[cfg(test)]
+mod tests;

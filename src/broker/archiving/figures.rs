@@ -14,6 +14,8 @@ pub struct ArchiveFigures {
     pub failing: Option<(String, u64)>,
     /// The destination was reached at least once since the start.
     pub reached: bool,
+    /// The destination was found at the start to write over what is there. All is archived there all the same.
+    pub writes_over: bool,
     /// All that the shards which this node leads confirmed before this time is archived, in milliseconds since 1970; none
     /// before that is known.
     pub archived_until: Option<u64>,
