@@ -82,6 +82,9 @@ pub struct ArchiveView {
     pub failing_since: Option<u64>,
     /// The destination took something since the node started.
     pub reached: bool,
+    /// The destination ignores conditional writes, and writes over what is there. All is archived there all the same.
+    #[serde(default)]
+    pub writes_over: bool,
     /// All that the shards which the node leads confirmed before this time is archived, in milliseconds since 1970.
     pub archived_until: Option<u64>,
     /// How long the oldest entry waits that is not archived, in milliseconds, of the shards that the node leads.

@@ -325,7 +325,15 @@ fn archiving(cluster: &Cluster, observed: &Observed) -> Verdict {
             format!("shard {shard} has no leader that answers, and only that one knows how far it is archived");
         return says(None, Reason::Unknown, message);
     }
-    says(Some(true), Reason::Archived, "what the brokers confirm is archived within seconds".to_owned())
+    // Not False: that would last, and its alert is the only one that tells of an outage.
+    let but = match views.iter().any(|(_, view)| view.writes_over) {
+        true => {
+            ", but the store ignores conditional writes (If-None-Match): a write that comes late can leave a hole that no \
+             restore gets past; upgrade the store and restart the brokers, or give spec.backup another destination"
+        }
+        false => "",
+    };
+    says(Some(true), Reason::Archived, format!("what the brokers confirm is archived within seconds{but}"))
 }
 
 /// A shard of which no broker that answers says anything: each speaks only of those that it leads.

@@ -265,6 +265,18 @@ fn a_cluster_is_not_archived_while_a_broker_serves_without_an_archive() {
 }
 
 #[test]
+fn a_store_that_writes_over_is_told_and_hides_nothing_worse() {
+    let mut observed = all_archiving();
+    let view = ArchiveView { reached: true, writes_over: true, ..ArchiveView::default() };
+    set_archive(&mut observed, 1, Some(view.clone()));
+    let verdict = archiving(&cluster(ARCHIVED), &observed);
+    assert_eq!(verdict.status, Some(true));
+    assert!(verdict.message.contains("the store ignores conditional writes"), "{}", verdict.message);
+    set_archive(&mut observed, 2, Some(ArchiveView { lag_milliseconds: u64::MAX, ..view }));
+    assert_eq!(archiving(&cluster(ARCHIVED), &observed).reason, Reason::ArchiveBehind);
+}
+
+#[test]
 fn a_new_destination_is_not_archived_while_brokers_have_the_old_one() {
     let moved = cluster(&ARCHIVED.replace("bucket: shop", "bucket: other"));
     let mut observed = all_archiving();
