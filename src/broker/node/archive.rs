@@ -37,7 +37,8 @@ enum Part {
 struct Steps {
     running: FuturesUnordered<BoxFuture<'static, (u32, Part)>>,
     under_way: BTreeSet<(u32, Part)>,
-    /// The group in which scrubbing has found damage: its base is not renewed.
+    /// The group in which scrubbing has found damage: its base is not renewed, nor made where it is owed. This node would end
+    /// before that is finished.
     damaged: Option<u32>,
 }
 
