@@ -172,7 +172,7 @@ fn restoring(observed: &Observed) -> Option<(Reason, String)> {
     match view.problems.first() {
         Some(problem) => Some((Reason::RestoreRefused, format!("{far}; {problem}"))),
         None if volumes::filling(observed).next().is_some() => {
-            let room = "a volume is nearly full, and the restore may wait for room: see StorageReady";
+            let room = "a volume is nearly full or too small, and the restore may wait for room: see StorageReady";
             Some((Reason::Restoring, format!("{far}; {room}")))
         }
         None => Some((Reason::Restoring, far)),
@@ -533,8 +533,8 @@ mod tests {
     use crate::fixture::rolling;
 
     #[test]
-    fn a_restore_says_that_it_may_wait_for_room_where_a_volume_is_nearly_full() {
-        let said = |used: u64| {
+    fn a_restore_says_that_it_may_wait_for_room_where_a_volume_is_nearly_full_or_too_small() {
+        let said = |used: u64, capacity: u64| {
             let mut observed = rolling(["new", "new", "new"]);
             let claim = json!({"metadata": {"name": "data-orders-0"},
                 "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
@@ -543,10 +543,11 @@ mod tests {
             let (folder, what) = ("shop/old/uid".to_owned(), "the latest".to_owned());
             let (problems, missing) = (Vec::new(), Vec::new());
             node.restoration = Some(RestorationView { folder, what, shards: 13, left: 4, problems, missing });
-            node.disk = Some(DiskUse { used_bytes: used << 20, capacity_bytes: 1000 << 20 });
+            node.disk = Some(DiskUse { used_bytes: used << 20, capacity_bytes: capacity << 20 });
             restoring(&observed).unwrap().1
         };
-        assert_eq!(said(500), "9 of 13 shards are restored from shop/old/uid");
-        assert!(said(900).contains("may wait for room"));
+        assert_eq!(said(500, 1000), "9 of 13 shards are restored from shop/old/uid");
+        assert!(said(900, 1000).contains("may wait for room"));
+        assert!(said(10, 300).contains("too small"));
     }
 }
