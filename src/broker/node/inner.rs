@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    OpenSession, ScrubFigures, Settings, clock::Clocks, currency::Currency, distant_reads::DistantReads,
+    OpenSession, ScrubFigures, Settings, clock::Clocks, crowd::Crowd, currency::Currency, distant_reads::DistantReads,
     late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, passwords::Passwords,
     reach::Reach, search::Search, willingness::Willingness,
 };
@@ -55,6 +55,7 @@ pub(crate) struct Inner {
     pub(super) links: Links,
     pub(super) reach: Reach,
     pub(super) catalogue: OnceLock<OpenCatalogue>,
+    pub(super) crowd: Crowd,
     pub(super) replicas: RwLock<HashMap<u32, Arc<Replica>>>,
     /// Shards that are not open here, and whose members have lately taken this node for one of them.
     pub(super) counted_in: Mutex<BTreeSet<u32>>,
@@ -147,6 +148,7 @@ impl Inner {
             links: Links::new(),
             reach: Reach::default(),
             catalogue: OnceLock::new(),
+            crowd: Crowd::new(),
             replicas: RwLock::default(),
             counted_in: Mutex::default(),
             leaders: Leaders::default(),

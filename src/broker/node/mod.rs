@@ -8,6 +8,7 @@
 //! | `ports.rs` | the node as the port of front ends |
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
+//! | `crowd.rs` | how many changes of the catalogue clients have under way |
 //! | `sparing.rs` | the pace of what clients declare and bind while a disk is short of space |
 //! | `deletion.rs` | the one way in which a queue is deleted |
 //! | `purging.rs` | how a queue is purged, and only once |
@@ -61,6 +62,7 @@ mod backups;
 mod beginning;
 mod clock;
 mod cluster_view;
+mod crowd;
 mod currency;
 mod declared_users;
 mod deletion;

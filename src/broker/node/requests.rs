@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{Inner, QueuePlace};
+use super::{Inner, QueuePlace, crowd::is_of_clients};
 use crate::{
     catalogue::{Answer, CatalogueMachine, Command, Denied, Owner, Subject},
     gateway::{Left, Submit, Waiter, complete, missed},
@@ -66,6 +66,7 @@ impl Inner {
             return Err(Refusal::Precondition { reason });
         }
         let until = Instant::now() + PATIENCE;
+        let _turn = self.crowd.turn(&command, until).await?;
         loop {
             match timeout(ATTEMPT, self.propose_anywhere(&bytes, seen)).await {
                 Ok(Some((index, answer))) => {
@@ -101,6 +102,9 @@ impl Inner {
         let open = self.catalogue.get().ok_or(ProposeError::NotLeader)?;
         let read = CatalogueMachine::read(&command);
         let subject = read.as_ref().map_or(Subject::Nodes, Subject::of);
+        if seen.is_none() && read.as_ref().is_some_and(is_of_clients) {
+            return self.propose_in_turn(command, subject).await;
+        }
         let pending = if let Some(Command::AddNode(node)) = read {
             // Here, as it may have been held up anywhere on its way; and no later node gets into the log between the look and this.
             let _one_at_a_time = self.joining.lock().await;
