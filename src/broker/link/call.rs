@@ -71,6 +71,8 @@ pub(crate) enum Call {
     IsSound,
     /// Were you removed or replaced, by all of your catalogue's log, committed or not? An earlier version refuses that.
     WasRemoved,
+    /// Are you in step with a majority of the catalogue? An earlier version refuses that.
+    IsCurrent,
 }
 
 impl Call {
@@ -168,6 +170,8 @@ pub(crate) enum Reply {
     Sound(bool),
     /// Whether the one who was asked was removed from the cluster.
     Removed(bool),
+    /// Whether the one who was asked is in step with a majority of the catalogue.
+    Current(bool),
 }
 
 /// A consumer, as it is attached.

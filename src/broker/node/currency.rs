@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_core::Refusal;
+use ferrymq_core::{Event, Refusal};
+use futures::future::join_all;
 use tokio::time::{Instant, interval, sleep, timeout, timeout_at};
 
 use super::{
@@ -34,6 +35,14 @@ const USERS_COUNT_FOR: Duration = Duration::from_secs(15 * 60);
 /// A client that logs in waits so long for the majority. RabbitMQ's client for Java waits five seconds for an answer to its
 /// password, half of the time of its handshake.
 const LOGINS_WAIT_FOR: Duration = Duration::from_secs(4);
+/// So many times a node that does not know its users fails to catch up, and hears that another one has, before it lets its
+/// clients go. Where a majority comes back, one node is the first to find it.
+const LEFT_OUT_AFTER: u32 = 4;
+/// How long the others may take to say that. This node does not try to catch up meanwhile.
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// What those clients are told.
+const LEFT_OUT: &str =
+    "this broker is out of step with its cluster, and does not know which users there are; connect to another broker";
 
 /// Times that this node has caught up.
 #[derive(Default)]
@@ -147,23 +156,144 @@ impl Inner {
         }
     }
 
-    /// Catches up again and again, so that it shows where this node is cut off.
+    /// Catches up again and again, so that it shows where this node is cut off. Where the cluster goes on without it for long, it
+    /// lets its clients go: their users may have been deleted, and the leaders of shards would serve them for ever.
     pub(super) async fn stay_current(&self) {
         let mut often = interval(OFTEN);
+        let mut left_out = 0;
         while !self.is_stopping() {
             often.tick().await;
             if let Err(error) = self.catch_up().await {
                 tracing::warn!(%error, "clients are sent to other brokers meanwhile");
             }
+            if !self.has_doubtful_sessions() {
+                left_out = 0;
+            } else if left_out < LEFT_OUT_AFTER && self.is_another_current().await {
+                left_out += 1;
+                // Once is enough: nobody is let in until it has caught up.
+                if left_out == LEFT_OUT_AFTER && self.has_doubtful_sessions() {
+                    tracing::warn!(
+                        "the cluster goes on without this broker, which closes the connections of its clients"
+                    );
+                    self.tell_sessions(|| Event::Closing(LEFT_OUT.into()));
+                }
+            }
         }
+    }
+
+    /// Whether this node has sessions, and does not know any more whether their users are still there.
+    fn has_doubtful_sessions(&self) -> bool {
+        self.catalogue.get().is_some_and(|open| !open.currency.knows_users()) && !self.sessions().is_empty()
+    }
+
+    /// Whether another node says that it is in step with a majority. Where there is none, no user can be deleted, and clients
+    /// have nowhere else to go.
+    async fn is_another_current(&self) -> bool {
+        let asked = self.links.peers().into_iter().map(|(_, peer)| async move {
+            let reply = peer.call(encode(&Call::IsCurrent), ANSWER_WITHIN).await;
+            reply.is_ok_and(|reply| matches!(decode(&reply), Ok(Reply::Current(true))))
+        });
+        join_all(asked).await.contains(&true)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
+    use std::{collections::BTreeMap, future::ready, io, sync::Arc};
+
+    use ferrymq_core::{EventReceiver, events};
+    use ferrymq_testkit::SimulatedDisk;
+    use tokio::{
+        io::duplex,
+        sync::mpsc,
+        time::{advance, pause},
+    };
 
     use super::*;
+    use crate::{
+        identity::Membership,
+        link::{Listener, Lookup, Network, Stream, listen, without_lookup},
+        node::{
+            OpenSession, Settings,
+            fixture::{catalogue_of, node, node_with, settings},
+        },
+    };
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// Connections that a paused clock waits for.
+    struct Pipes(mpsc::UnboundedSender<Stream>);
+
+    impl Network for Pipes {
+        fn look_up<'a>(&'a self, _address: &'a str) -> Lookup<'a> {
+            let ((output, far_input), (far_output, input)) = (duplex(4096), duplex(4096));
+            // The test may be over.
+            let _ = self.0.send(Stream { input: Box::new(far_input), output: Box::new(far_output) });
+            without_lookup(ready(Ok(Stream { input: Box::new(input), output: Box::new(output) })))
+        }
+    }
+
+    struct FarEnds(mpsc::UnboundedReceiver<Stream>);
+
+    impl Listener for FarEnds {
+        async fn accept(&mut self) -> io::Result<(Stream, String)> {
+            let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
+            Ok((stream, String::new()))
+        }
+    }
+
+    /// On a paused clock: a node that catches up no more from now on, another one that it is connected to and that does not
+    /// connect in turn, and the events of a session at the first.
+    async fn one_way() -> (Arc<Inner>, Arc<Inner>, EventReceiver) {
+        let (made, far_ends) = mpsc::unbounded_channel();
+        let piped = Settings { network: Arc::new(Pipes(made)), ..settings(&SimulatedDisk::new(2)) };
+        let (own, other) = (node_with(piped).await, node().await);
+        for (id, it) in [(1, &own), (2, &other)] {
+            it.set_membership(Membership { cluster_id: "test".into(), node: id, peers: Vec::new() }).await.unwrap();
+            catalogue_of(it).await;
+        }
+        pause();
+        tokio::spawn(listen(FarEnds(far_ends), other.clone()));
+        own.link_to(BTreeMap::from([(2, 1)]));
+        let (events, told) = events();
+        own.sessions().insert(1, OpenSession { user: "app".into(), number: None, events, owned: BTreeMap::new() });
+        keep_current(&own, OFTEN).await;
+        assert!(own.reaches(2));
+        let current = own.clone();
+        tokio::spawn(async move { current.stay_current().await });
+        (own, other, told)
+    }
+
+    /// Has a node count as one that catches up, for so long.
+    async fn keep_current(node: &Inner, time: Duration) {
+        for _ in 0..time.as_secs() {
+            *node.catalogue.get().unwrap().currency.at.lock().unwrap() = Some(Instant::now());
+            sleep(OFTEN).await;
+        }
+    }
+
+    fn is_closed(told: &mut EventReceiver) -> bool {
+        std::iter::from_fn(|| told.try_recv().ok()).any(|event| matches!(event, Event::Closing(_)))
+    }
+
+    #[tokio::test]
+    async fn a_node_that_its_cluster_goes_on_without_lets_its_clients_go_once_it_does_not_know_its_users() {
+        let (_own, other, mut told) = one_way().await;
+        keep_current(&other, USERS_COUNT_FOR).await;
+        assert!(!is_closed(&mut told));
+        keep_current(&other, MINUTE * 2).await;
+        assert!(is_closed(&mut told));
+    }
+
+    #[tokio::test]
+    async fn clients_stay_while_no_node_has_a_majority_and_where_another_one_finds_it_first() {
+        let (own, other, mut told) = one_way().await;
+        sleep(USERS_COUNT_FOR + MINUTE * 2).await;
+        assert!(!is_closed(&mut told));
+        keep_current(&other, MINUTE / 2).await;
+        tokio::join!(keep_current(&own, MINUTE * 2), keep_current(&other, MINUTE * 2));
+        assert!(!is_closed(&mut told));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_is_cut_off_lets_users_in_for_a_while_and_not_for_ever() {

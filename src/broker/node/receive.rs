@@ -243,6 +243,7 @@ impl Inner {
                 Reply::Linked { nodes: self.linked_to_lead(), in_reserve: self.willingness.is_in_reserve() }
             }
             Call::IsSound => Reply::Sound(self.is_sound()),
+            Call::IsCurrent => Reply::Current(self.catalogue.get().is_some_and(|open| open.currency.is_current())),
             Call::Report => Reply::Report { shards: self.own_report(), version: self.settings.version.clone() },
         })
     }
