@@ -210,6 +210,11 @@ impl Inner {
             missing.push(
                 "queues, topics and users that were declared last, where only the others knew of them".to_owned(),
             );
+            missing.push(
+                "the last deletions of users, and changes of passwords and permissions, where only the others knew of them: \
+                 those users log in as before"
+                    .to_owned(),
+            );
         }
         let store = self.store.clone();
         let newest = task::blocking(move || store.last_time()).await;
