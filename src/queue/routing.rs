@@ -118,6 +118,12 @@ impl<Q: Copy + Ord> Exchange<Q> {
         }
     }
 
+    /// How many queues are bound by just this key or pattern.
+    #[must_use]
+    pub fn queues_bound_by(&self, key: &str) -> usize {
+        self.bindings.get(key).map_or(0, BTreeSet::len)
+    }
+
     /// Whether it has no bindings.
     #[must_use]
     pub fn is_unused(&self) -> bool {

@@ -20,12 +20,12 @@ pub(crate) enum Declared<'a> {
 }
 
 impl Declared<'_> {
-    /// The memory that it takes on each node, about.
+    /// The memory that it takes on each node, about, where it shares none.
     pub(crate) fn bytes(self) -> u64 {
         match self {
             Self::Exchange(name) => (EXCHANGE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
             Self::Queue(name) => (QUEUE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
-            Self::Binding(binding) => binding.bytes(),
+            Self::Binding(binding) => binding.own_bytes() + BindingRecord::bytes_of_key(&binding.key),
         }
     }
 }

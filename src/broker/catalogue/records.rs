@@ -89,12 +89,18 @@ pub(crate) struct BindingRecord {
 }
 
 impl BindingRecord {
-    /// The memory that it takes on each node, about: each word of a pattern is a place in a tree.
-    pub(crate) fn bytes(&self) -> u64 {
+    /// The memory that it takes on each node, about, beside [that of its key](Self::bytes_of_key).
+    pub(crate) fn own_bytes(&self) -> u64 {
         const EACH: usize = 512;
+        (EACH + self.exchange.len() + self.queue.len() + self.key.len()) as u64
+    }
+
+    /// The memory that a key takes in an exchange, about, however many queues are bound by it: each word of a pattern is a
+    /// place in a tree.
+    pub(crate) fn bytes_of_key(key: &str) -> u64 {
         const WORD: usize = 384;
-        let words = if self.key.contains(['*', '#']) { self.key.split('.').count() } else { 0 };
-        (EACH + self.exchange.len() + self.queue.len() + 3 * self.key.len() + words * WORD) as u64
+        let words = if key.contains(['*', '#']) { key.split('.').count() } else { 0 };
+        (2 * key.len() + words * WORD) as u64
     }
 }
 

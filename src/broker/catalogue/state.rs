@@ -76,12 +76,16 @@ impl Bindings {
         Arc::new(Self(RwLock::new(Exchange::new(kind))))
     }
 
-    fn bind(&self, key: &str, queue: Target) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).bind(key, queue);
+    /// Gives whether the key has come with this.
+    fn bind(&self, key: &str, queue: Target) -> bool {
+        let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        exchange.bind(key, queue) && exchange.queues_bound_by(key) == 1
     }
 
-    fn unbind(&self, key: &str, queue: Target) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).unbind(key, queue);
+    /// Gives whether the key has gone with this.
+    fn unbind(&self, key: &str, queue: Target) -> bool {
+        let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        exchange.unbind(key, queue) && exchange.queues_bound_by(key) == 0
     }
 
     /// A queue is in another shard. No message that is being matched misses it.
@@ -183,7 +187,7 @@ impl Catalogue {
                 catalogue.index_queue(host, name, queue);
             }
             for binding in &content.bindings {
-                catalogue.binding_bytes += binding.bytes();
+                catalogue.binding_bytes += binding.own_bytes();
                 if let Some(queue) = content.queues.get(&binding.queue).and_then(target) {
                     catalogue.route_binding(host, binding, queue);
                 }
@@ -290,10 +294,13 @@ impl Catalogue {
             self.named_bytes = self.named_bytes.saturating_sub(Declared::Exchange(name).bytes());
         }
         let bindings: Vec<BindingRecord> = content.bindings_to(name).cloned().collect();
+        let keys: BTreeSet<&str> = bindings.iter().map(|binding| binding.key.as_str()).collect();
+        let of_keys: u64 = keys.into_iter().map(BindingRecord::bytes_of_key).sum();
+        self.binding_bytes = self.binding_bytes.saturating_sub(of_keys);
         for binding in bindings {
             content.bindings.remove(&binding);
             self.comparisons.forget_those_with(host, &binding.queue);
-            self.binding_bytes = self.binding_bytes.saturating_sub(binding.bytes());
+            self.binding_bytes = self.binding_bytes.saturating_sub(binding.own_bytes());
             if let Some((queue, _)) = content.queues.get(&binding.queue).and_then(target) {
                 self.bound_to.remove(&(queue, binding.exchange));
             }
@@ -339,7 +346,7 @@ impl Catalogue {
             self.route_binding(host, &binding, queue);
         }
         if let Some(content) = self.records.virtual_hosts.get_mut(host) {
-            let (bytes, name) = (binding.bytes(), binding.queue.clone());
+            let (bytes, name) = (binding.own_bytes(), binding.queue.clone());
             if content.bindings.insert(binding) {
                 self.binding_bytes += bytes;
                 self.comparisons.forget_those_with(host, &name);
@@ -354,14 +361,18 @@ impl Catalogue {
             return;
         }
         self.comparisons.forget_those_with(host, &binding.queue);
-        self.binding_bytes = self.binding_bytes.saturating_sub(binding.bytes());
+        self.binding_bytes = self.binding_bytes.saturating_sub(binding.own_bytes());
         if content.bindings_between(&binding.exchange, &binding.queue).next().is_none() {
             self.bound_to.remove(&(queue, binding.exchange.clone()));
         }
         let auto_delete = content.exchanges.get(&binding.exchange).is_some_and(|exchange| exchange.auto_delete);
         let (Some(route), Some(queue)) = (self.routes_of(host).get(&binding.exchange), target) else { return };
-        route.unbind(&binding.key, queue);
-        if auto_delete && route.is_unused() {
+        let key_is_gone = route.unbind(&binding.key, queue);
+        let exchange_goes = auto_delete && route.is_unused();
+        if key_is_gone {
+            self.binding_bytes = self.binding_bytes.saturating_sub(BindingRecord::bytes_of_key(&binding.key));
+        }
+        if exchange_goes {
             self.remove_exchange(host, &binding.exchange);
         }
     }
@@ -403,8 +414,8 @@ impl Catalogue {
     }
 
     fn route_binding(&mut self, host: &str, binding: &BindingRecord, queue: Target) {
-        if let Some(route) = self.routes_of(host).get(&binding.exchange) {
-            route.bind(&binding.key, queue);
+        if self.routes_of(host).get(&binding.exchange).is_some_and(|route| route.bind(&binding.key, queue)) {
+            self.binding_bytes += BindingRecord::bytes_of_key(&binding.key);
         }
         self.bound_to.insert((queue.0, binding.exchange.clone()));
     }
@@ -482,6 +493,22 @@ mod tests {
         for shard in records.shards.keys() {
             assert_eq!(catalogue.queues_of_shard(*shard), again.queues_of_shard(*shard));
         }
+    }
+
+    #[test]
+    fn a_pattern_counts_once_however_many_queues_are_bound_by_it() {
+        let mut catalogue = formed();
+        let key = format!("*{}", ".".repeat(254));
+        let own = binding("amq.topic", "a", &key).own_bytes();
+        for queue in ["a", "b", "c"] {
+            catalogue.declare_queue("/", queue, true, false, None, None);
+            bind(&mut catalogue, binding("amq.topic", queue, &key));
+        }
+        for (queue, bound) in [("a", 3), ("b", 2), ("c", 1)] {
+            assert_eq!(catalogue.binding_bytes, bound * own + BindingRecord::bytes_of_key(&key));
+            delete_queue(&mut catalogue, queue);
+        }
+        assert_eq!(catalogue.binding_bytes, 0);
     }
 
     /// How long it takes to delete a queue where another one has so many bindings.
