@@ -488,7 +488,7 @@ impl Found {
 
 fn check_names(topic: &Topic) -> Result<(), TopicRefusal> {
     let invalid = |what: &str, name: &str, why: &dyn std::fmt::Display| {
-        TopicRefusal::Invalid(format!("{what} '{name}' of topic '{}': {why}", topic.name))
+        TopicRefusal::Invalid(format!("{what} '{name:.255}' of topic '{:.255}': {why}", topic.name))
     };
     let reserved = |name: &str| name.is_empty() || name.starts_with("amq.");
     ExchangeName::new(topic.name.clone()).map_err(|error| invalid("name", &topic.name, &error))?;
@@ -499,6 +499,10 @@ fn check_names(topic: &Topic) -> Result<(), TopicRefusal> {
         if count > MOST_OF_A_TOPIC {
             return Err(invalid(what, &count.to_string(), &format!("there may be at most {MOST_OF_A_TOPIC}")));
         }
+    }
+    for Binding { source, routing_key: key } in &topic.bindings {
+        ExchangeName::new(source.clone()).map_err(|error| invalid("source", source, &error))?;
+        RoutingKey::new(key.clone()).map_err(|error| invalid("routing key", key, &error))?;
     }
     for queue in &topic.queues {
         QueueName::new(queue.name.clone()).map_err(|error| invalid("queue", &queue.name, &error))?;

@@ -58,3 +58,18 @@ async fn a_topic_that_lacks_an_exchange_is_mended_and_edited_and_keeps_its_bindi
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_or_key_that_is_too_long_is_refused_in_few_words() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let long = "x".repeat(10_000);
+        for (source, key) in [("amq.direct", long.as_str()), (long.as_str(), "")] {
+            let bindings = vec![Binding { source: source.to_owned(), routing_key: key.to_owned() }];
+            let refused = cluster.node(0).declare_topic(Topic { bindings, ..topic("life", &["paid"]) }, None).await;
+            let Err(TopicRefusal::Invalid(why)) = refused else { panic!("{refused:?}") };
+            assert!(why.contains("too long") && why.len() < 1000, "{why}");
+        }
+    })
+    .await;
+}
