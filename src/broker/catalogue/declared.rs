@@ -1,6 +1,8 @@
-//! What clients declare, and the memory that it takes: docs/decisions/0019-one-budget-of-memory.md. No command goes by that.
+//! What is declared, and the memory that it takes: docs/decisions/0019-one-budget-of-memory.md. No command goes by that.
 
-use super::{BindingRecord, Catalogue};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{BindingRecord, Catalogue, TopicSpec};
 
 /// Bytes that an exchange takes without its name and its bindings, about.
 const EXCHANGE_BYTES: usize = 512;
@@ -41,5 +43,114 @@ impl Catalogue {
                     || self.records.virtual_hosts.get(host).is_some_and(|content| content.bindings.contains(binding))
             }
         }
+    }
+
+    /// How many bytes more all bindings take once a topic is declared so; 0 where as much goes as comes. What it has declared
+    /// before is not counted, also where that is missing: it is mended however little room there is.
+    pub(crate) fn growth_by(&self, topic: &TopicSpec) -> u64 {
+        let host = &topic.virtual_host;
+        let Some(content) = self.records.virtual_hosts.get(host) else { return 0 };
+        let before = self.records.topics.get(&(host.clone(), topic.name.clone()));
+        let had = before.map(|before| named_by(&before.spec)).unwrap_or_default();
+        let wanted = named_by(topic);
+        let (mut added, mut freed) = (0_u64, 0_u64);
+        // By exchange and key: how many queues come, and how many go.
+        let mut keys: BTreeMap<(&str, &str), (usize, usize)> = BTreeMap::new();
+        for &(exchange, queue, key) in wanted.symmetric_difference(&had) {
+            let binding = BindingRecord { exchange: exchange.to_owned(), queue: queue.to_owned(), key: key.to_owned() };
+            match (wanted.contains(&(exchange, queue, key)), content.bindings.contains(&binding)) {
+                (true, false) => {
+                    added += binding.own_bytes();
+                    keys.entry((exchange, key)).or_default().0 += 1;
+                }
+                (false, true) => {
+                    freed += binding.own_bytes();
+                    keys.entry((exchange, key)).or_default().1 += 1;
+                }
+                _ => {}
+            }
+        }
+        for ((exchange, key), (come, go)) in keys {
+            let bound = self.queues_bound_by(host, exchange, key);
+            if bound == 0 {
+                added += BindingRecord::bytes_of_key(key);
+            } else if come == 0 && go == bound {
+                freed += BindingRecord::bytes_of_key(key);
+            }
+        }
+        added.saturating_sub(freed)
+    }
+}
+
+/// Exchange, queue and key of each of [`TopicSpec::wanted_bindings`], without a copy of any: there may be no room for those.
+fn named_by(topic: &TopicSpec) -> BTreeSet<(&str, &str, &str)> {
+    let mut named = BTreeSet::new();
+    for queue in &topic.queues {
+        let name = queue.name.as_str();
+        named.extend(queue.keys.iter().map(|key| (topic.name.as_str(), name, key.as_str())));
+        named.extend(topic.bindings.iter().map(|binding| (binding.source.as_str(), name, binding.key.as_str())));
+    }
+    named
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_core::ExchangeKind;
+
+    use super::*;
+    use crate::catalogue::{Answer, Command, TopicBindingSpec, TopicQueueSpec, lost::tests::of};
+
+    /// Each of its queues is bound by all of these keys, to its own exchange and to `amq.topic`.
+    fn topic(name: &str, queues: &[&str], keys: &[&str]) -> TopicSpec {
+        let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
+        let from = |key: &String| TopicBindingSpec { source: "amq.topic".into(), key: key.clone() };
+        let queue = |name: &&str| TopicQueueSpec { name: (*name).to_owned(), keys: keys.clone() };
+        TopicSpec {
+            virtual_host: "/".into(),
+            name: name.into(),
+            owner_name: "o".into(),
+            owner_uid: "o".into(),
+            adopt: true,
+            kind: ExchangeKind::Topic,
+            mirrors: None,
+            bindings: keys.iter().map(from).collect(),
+            queues: queues.iter().map(queue).collect(),
+        }
+    }
+
+    fn declare(catalogue: &mut Catalogue, topic: TopicSpec) {
+        let answer = catalogue.apply(Command::DeclareTopic { topic, empty: Vec::new() });
+        assert_eq!(answer, Answer::Gone { queues: Vec::new() });
+    }
+
+    #[test]
+    fn what_a_declaration_adds_is_known_before_it_is_made() {
+        let mut catalogue = of(1, 1);
+        for spec in [
+            topic("life", &["a", "b"], &["paid.*", "paid.*", "sent"]),
+            topic("life", &["a", "b"], &["paid.*", "sent"]),
+            topic("life", &["a", "b", "c"], &["paid.*", "sent"]),
+            topic("other", &["d"], &["paid.*"]),
+            topic("life", &["a", "b", "c"], &["billed.*.*.*.#", "sent"]),
+            topic("life", &["e", "f", "g", "h"], &["billed.*.*.*.#", "sent"]),
+            topic("life", &["e"], &["#"]),
+        ] {
+            let (before, growth) = (catalogue.binding_bytes, catalogue.growth_by(&spec));
+            declare(&mut catalogue, spec.clone());
+            assert_eq!(growth, catalogue.binding_bytes.saturating_sub(before), "{spec:?}");
+        }
+    }
+
+    #[test]
+    fn a_topic_needs_no_room_to_be_mended_or_to_take_over_what_another_left() {
+        let mut catalogue = of(1, 1);
+        let spec = topic("life", &["a", "b"], &["paid.*"]);
+        declare(&mut catalogue, spec.clone());
+        catalogue.apply(Command::DeleteQueue { virtual_host: "/".into(), name: "a".into(), id: None });
+        assert_eq!(catalogue.growth_by(&spec), 0);
+        declare(&mut catalogue, spec.clone());
+        let (virtual_host, name) = ("/".to_owned(), "life".to_owned());
+        catalogue.apply(Command::RemoveTopic { virtual_host, name, owner_uid: "o".into(), delete: false });
+        assert_eq!(catalogue.growth_by(&spec), 0);
     }
 }

@@ -52,7 +52,7 @@ pub(crate) struct Catalogue {
     routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
     names: HashMap<QueueId, (String, String)>,
     /// The memory that all bindings take, about.
-    pub(super) binding_bytes: u64,
+    pub(crate) binding_bytes: u64,
     /// The memory that all exchanges and queues take, about.
     pub(super) named_bytes: u64,
     /// The exchanges that each queue is bound to.
@@ -398,6 +398,12 @@ impl Catalogue {
             self.queues_in_shard.insert(to, queues);
         }
         self.index_all_partitions();
+    }
+
+    /// How many queues are bound to an exchange by just this key or pattern.
+    pub(super) fn queues_bound_by(&self, host: &str, exchange: &str, key: &str) -> usize {
+        let route = self.routes.get(host).and_then(|routes| routes.get(exchange));
+        route.map_or(0, |route| route.0.read().unwrap_or_else(PoisonError::into_inner).queues_bound_by(key))
     }
 
     /// Whether an exchange has no bindings.

@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     OpenSession, ScrubFigures, Settings, clock::Clocks, crowd::Crowd, currency::Currency, distant_reads::DistantReads,
     late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, passwords::Passwords,
-    reach::Reach, search::Search, willingness::Willingness,
+    reach::Reach, search::Search, topic_room::TopicRoom, willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -90,6 +90,7 @@ pub(crate) struct Inner {
     pub(crate) memory_of_bindings: Memory,
     /// The same for exchanges and queues.
     pub(crate) memory_of_named: Memory,
+    pub(super) topic_room: TopicRoom,
     pub(super) tasks: Mutex<JoinSet<()>>,
     /// Held while this node is formed or joins, or lets another one in.
     pub(super) joining: tokio::sync::Mutex<()>,
@@ -176,6 +177,7 @@ impl Inner {
             memory,
             memory_of_bindings,
             memory_of_named,
+            topic_room: TopicRoom::default(),
             tasks: Mutex::default(),
             joining: tokio::sync::Mutex::default(),
             deleting_left: tokio::sync::Mutex::default(),

@@ -54,6 +54,7 @@
 //! | `statistics.rs` | the node in figures |
 //! | `topics.rs` | topics: declaring, removing and looking at them, for the admin API |
 //! | `topic_list.rs` | the list of all topics, which the operator follows |
+//! | `topic_room.rs` | whether there is memory for the bindings of a topic |
 //! | `looked_into.rs` | what only a simulation asks |
 //! | `fixture.rs` | nodes for tests |
 
@@ -110,6 +111,7 @@ mod start;
 mod statistics;
 mod succession;
 mod topic_list;
+mod topic_room;
 mod topics;
 mod upkeep;
 mod users;

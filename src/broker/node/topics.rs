@@ -111,7 +111,7 @@ pub struct QueueView {
 /// Why a topic was not declared or removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicRefusal {
-    /// What was sent makes no sense.
+    /// What was sent makes no sense, or is more than there is memory for.
     #[error("{0}")]
     Invalid(String),
     /// Another owner has it.
@@ -193,16 +193,19 @@ impl Inner {
         spec: TopicSpec,
         log: Option<TopicLogSpec>,
         seen: &mut Option<u64>,
-    ) -> Result<Result<(), Denied>, Refusal> {
+    ) -> Result<Result<(), Denied>, TopicRefusal> {
+        self.take_room_for(&spec)?;
         let (topic, empty) = (spec.clone(), Vec::new());
         let command = match log {
             Some(log) => Command::DeclareTopicWithLog { topic, empty, log },
             None => Command::DeclareTopic { topic, empty },
         };
-        if let Answer::Denied(why) = self.change_as_seen(command, seen).await? {
+        let answer = self.change_as_seen(command, seen).await?;
+        self.topic_room.give_back(&spec);
+        if let Answer::Denied(why) = answer {
             return Ok(Err(why));
         }
-        self.create_queues_of(&spec).await.map(Ok)
+        self.create_queues_of(&spec).await.map(Ok).map_err(TopicRefusal::from)
     }
 
     /// Deletes queues that an earlier declaration had and this one has not, where they are empty. The others stay, and are
@@ -215,7 +218,7 @@ impl Inner {
         spec: &TopicSpec,
         log: Option<TopicLogSpec>,
         seen: &mut Option<u64>,
-    ) -> Result<Result<(), Denied>, Refusal> {
+    ) -> Result<Result<(), Denied>, TopicRefusal> {
         let left_out = self.catalogue(|catalogue| {
             let names = catalogue.left_out(spec).into_iter();
             names.filter_map(|name| place_of(catalogue, &spec.virtual_host, &name)).collect::<Vec<_>>()
@@ -359,7 +362,7 @@ impl Inner {
     }
 
     /// A topic stays: the queues that this removal took, or one that was interrupted, were empty, and are there again.
-    async fn make_whole(&self, spec: &TopicSpec) -> Result<(), Refusal> {
+    async fn make_whole(&self, spec: &TopicSpec) -> Result<(), TopicRefusal> {
         // Another removal may have come to its end meanwhile.
         self.catch_up().await?;
         let mut seen = Some(self.seen_of_catalogue());

@@ -6,12 +6,12 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use ferrymq_broker::{Lookup, Network, Settings, Tcp};
+use ferrymq_broker::{Binding, Lookup, Network, Settings, Tcp, Topic, TopicRefusal};
 use ferrymq_core::{
     BindingDeclaration, ExchangeDeclaration, ExchangeKind, ExchangeName, QueueName, RoutingKey, Session as _, Work,
 };
 
-use crate::{Client, Cluster, bodies, in_time, queue, until};
+use crate::{Client, Cluster, bodies, in_time, queue, topics::topic, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -164,6 +164,30 @@ async fn bindings_are_made_as_long_as_there_is_memory_for_them() {
         client.session.bind(long(0)).await.unwrap();
         client.session.unbind(long(0)).await.unwrap();
         client.session.bind(long(10)).await.unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topics_get_bindings_as_long_as_there_is_memory_for_them() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        cluster.stop(0).await;
+        cluster.start_as(Settings { memory_high_water: 4 * MIB, ..cluster.settings(0) }).await;
+        cluster.all_serve().await;
+        let node = cluster.node(0);
+        // Some hundred kilobytes each, for all queues together: clients get ten.
+        let long = |number: u32| Binding {
+            source: "amq.topic".to_owned(),
+            routing_key: format!("{number}{}*", ".".repeat(250)),
+        };
+        let first = Topic { bindings: (0..15).map(long).collect(), ..topic("first", &["a", "b", "c"]) };
+        let second = Topic { bindings: (15..30).map(long).collect(), ..topic("second", &["d"]) };
+        node.declare_topic(first, None).await.unwrap();
+        let refused = node.declare_topic(second.clone(), None).await;
+        assert!(matches!(&refused, Err(TopicRefusal::Invalid(why)) if why.contains("no memory")), "{refused:?}");
+        node.declare_topic(topic("first", &["a"]), None).await.unwrap();
+        node.declare_topic(second, None).await.unwrap();
     })
     .await;
 }
