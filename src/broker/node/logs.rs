@@ -9,9 +9,16 @@ use bytes::Bytes;
 use ferrymq_core::{LogPosition, Refusal};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
-use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::{
+    sync::oneshot::{self, error::TryRecvError},
+    time::Instant,
+};
 
-use super::{Inner, QueuePlace, distant_reads::DistantRead, requests::LONGEST_ANSWER};
+use super::{
+    Inner, QueuePlace,
+    distant_reads::DistantRead,
+    requests::{LONGEST_ANSWER, TO_READ},
+};
 use crate::{
     catalogue::Retention,
     link::{Call, Reply, encode},
@@ -23,6 +30,8 @@ use crate::{
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 /// How long an answer may take beyond that, where the link does not hold it up.
 const DISTANCE: Duration = Duration::from_secs(5);
+/// Why a read of another node is refused that has not had its turn.
+const BUSY: &str = "too many reads wait for the disk of this node";
 /// Entries whose messages are trimmed from a log at a time: every mirror has the shard locked meanwhile, and lists them in memory.
 /// It is for each log, because one entry can put messages into all logs of a shard: they would outgrow a bound that they share.
 const TRIMMED_AT_A_TIME: usize = 10_000;
@@ -127,6 +136,11 @@ impl Inner {
     }
 
     /// The answer to another node's read. Where there is no room for a large one in time, it has no messages: the node asks again.
+    ///
+    /// # Errors
+    ///
+    /// Also where the journal is not read for it in time. The node turns to another replica then, as it would not after an answer
+    /// without messages; and it would soon give this read up, and ask again beside it.
     pub(super) async fn read_log_here(
         &self,
         asker: NodeId,
@@ -138,11 +152,12 @@ impl Inner {
         let replica = self.replica(shard).ok_or_else(|| format!("shard {shard} is not on this node"))?;
         let queue = QueueId::new(queue).ok_or("no log has the number 0")?;
         let wait = Duration::from_millis(wait.into()).min(WAIT);
+        let begin_by = Some(Instant::now() + WAIT + DISTANCE - TO_READ);
         let mut found = replica.until_found(&LogRead { queue, from, wait }).await;
         // Who reads a message of another queue again has taken memory for it, and gives it back after a few empty answers.
         let is_log = || matches!(self.catalogue(|catalogue| catalogue.log(queue).is_some()), Ok(true));
         let Some(bytes) = replica.bytes_if_large(queue, &found).filter(|_| is_log()) else {
-            return Ok(replica.read_found(&self.reader, queue, found).await.encode());
+            return Ok(replica.read_found(&self.reader, queue, found, begin_by).await.ok_or(BUSY)?.encode());
         };
         let mut room = self.log_answers.try_take(asker, bytes);
         if room.is_none() {
@@ -150,7 +165,7 @@ impl Inner {
             room = self.log_answers.take(asker, bytes).await;
         }
         let Some(room) = room else { return Ok(LogBatch::default().encode()) };
-        let answer = replica.read_found(&self.reader, queue, found).await.encode();
+        let answer = replica.read_found(&self.reader, queue, found, begin_by).await.ok_or(BUSY)?.encode();
         Ok(room.around(answer))
     }
 
@@ -229,9 +244,10 @@ mod tests {
 
     use bytes::BytesMut;
     use ferrymq_core::{ConsumerId, Event, ExchangeName, Message, Properties, RoutingKey};
-    use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
+    use ferrymq_queue::{CommandWriter, ConsumerKey, Outcome, Request, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::{
@@ -239,6 +255,7 @@ mod tests {
         node::{
             fixture::{lead_catalogue, leader, leader_with, settings, until},
             log_answers::ROOM,
+            requests::ATTEMPT,
         },
     };
 
@@ -320,6 +337,46 @@ mod tests {
         assert!(next.as_mut().now_or_never().is_none());
         let written = waiting.pop().unwrap().to_vec();
         assert!(next.await.unwrap() == written, "it gets the same from the journal");
+    }
+
+    /// Keeps a node from reading its journal for anybody, until what this gives is dropped.
+    fn hold_reads(node: &Inner) -> std::sync::mpsc::Sender<()> {
+        let (release, held) = std::sync::mpsc::channel::<()>();
+        node.reader.read(move || held.recv().unwrap_or_default());
+        release
+    }
+
+    #[tokio::test]
+    async fn a_read_that_has_no_turn_is_refused_before_its_node_asks_again_beside_it() {
+        for body in [7, 300 << 10] {
+            let (node, queue, _) = leader().await;
+            overfill_with(&node, &queue, vec![7; body].into()).await;
+            let read = || node.read_log_here(2, queue.shard, queue.id.get(), 1, 0);
+            let held = hold_reads(&node);
+            tokio::time::pause();
+            assert_eq!(timeout(WAIT + DISTANCE, read()).await, Ok(Err(BUSY.to_owned())));
+            tokio::time::resume();
+            drop(held);
+            assert_eq!(LogBatch::decode(read().await.unwrap()).unwrap().messages[0].0, 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_get_of_another_node_that_has_no_turn_is_to_ask_again_and_keeps_its_message() {
+        let (node, queue, term) = leader().await;
+        overfill(&node, &queue).await;
+        // A new leader has no message in memory.
+        node.replica(queue.shard).unwrap().group.machine().lead(term, BTreeSet::new());
+        let get = |from: NodeId, again: bool| {
+            node.get_here(ConsumerKey { node: from, consumer: 1 }, queue.shard, queue.id.get(), again, 0)
+        };
+        let held = hold_reads(&node);
+        tokio::time::pause();
+        assert!(matches!(timeout(ATTEMPT, get(2, false)).await, Ok(None)));
+        assert!(timeout(ATTEMPT, get(node.id(), false)).await.is_err(), "one of its own keeps its place");
+        tokio::time::resume();
+        drop(held);
+        assert_eq!(get(2, true).await.flatten().map(|got| got.holding.message), Some(1));
     }
 
     #[tokio::test]

@@ -27,6 +27,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 /// How long an answer with messages is waited for while a narrow link carries it: twice what 16 MiB take at 1 Mbit/s.
 pub(super) const LONGEST_ANSWER: Duration = Duration::from_secs(300);
+/// What is left for a read of the journal, and for its answer, of the time that another node waits: it does not begin later. No
+/// more than that, as who is refused loses its place in the line, and the clients of this node keep theirs.
+pub(super) const TO_READ: Duration = Duration::from_millis(1500);
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// Bytes of memory that a get takes before it is known what it gets, where there are as many.
 const ROOM_TO_GET: u64 = 64 << 10;
@@ -297,7 +300,7 @@ impl Inner {
         });
     }
 
-    /// Takes a message for a get, where this node leads the shard.
+    /// Takes a message for a get, where this node leads the shard. `None` is to be asked again: what it took is kept for it.
     pub(super) async fn get_here(
         &self,
         key: ConsumerKey,
@@ -312,7 +315,8 @@ impl Inner {
             Taken::Nothing => None,
             Taken::Message(reply) => Some(reply),
             Taken::Elsewhere(reply, place) => {
-                let bytes = replica.message(&self.reader, QueueId::new(queue)?, place).await?;
+                let begin_by = (key.node != self.id()).then(|| Instant::now() + ATTEMPT - TO_READ);
+                let bytes = replica.message(&self.reader, QueueId::new(queue)?, place, begin_by).await?;
                 Some(GetReply { bytes: bytes.to_vec(), ..reply })
             }
         })

@@ -23,6 +23,7 @@ use tokio::{
 use super::{
     Replica, ShardState,
     bodies::{Bodies, detached},
+    in_turn::read_in_turn,
 };
 
 /// Bytes of the messages of one answer; one bigger message may be, alone.
@@ -208,7 +209,7 @@ impl Replica {
     /// Reads messages of a log that this replica has applied.
     pub(crate) async fn read_log(&self, reader: &DiskReader, read: &LogRead) -> LogBatch {
         let found = self.until_found(read).await;
-        self.read_found(reader, read.queue, found).await
+        self.read_found(reader, read.queue, found, None).await.unwrap_or_default()
     }
 
     /// Waits for messages of a log as a read does, and reads none of them from the journal.
@@ -248,14 +249,20 @@ impl Replica {
         (bytes > BATCH_BYTES).then_some(bytes)
     }
 
-    /// Reads what was found of a log.
-    pub(crate) async fn read_found(&self, reader: &DiskReader, queue: QueueId, found: LogFound) -> LogBatch {
+    /// Reads what was found of a log. `None` where that is in the journal, and its read has not begun by the time that is given.
+    pub(crate) async fn read_found(
+        &self,
+        reader: &DiskReader,
+        queue: QueueId,
+        found: LogFound,
+        begin_by: Option<Instant>,
+    ) -> Option<LogBatch> {
         let LogFound { places, in_memory } = found;
         if places.is_empty() || !in_memory.messages.is_empty() {
-            return in_memory;
+            return Some(in_memory);
         }
         let group = self.group.clone();
-        reader.read_in_turn(move || read_places(&group, queue, &places)).await.unwrap_or_default()
+        read_in_turn(reader, begin_by, move || read_places(&group, queue, &places)).await
     }
 }
 

@@ -10,11 +10,13 @@
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
 //! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
 //! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
+//! | `in_turn.rs` | reads of the journal for whoever waits only so long |
 //! | `intake.rs` | [`Intake`]: requests of all nodes, put together into entries |
 //! | `replica.rs` | [`Replica`]: group, state and intake, and what follows a change of leader |
 
 mod bodies;
 mod doubt;
+mod in_turn;
 mod intake;
 mod lead;
 mod logs;

@@ -13,9 +13,13 @@ use std::{
 use bytes::Bytes;
 use ferrymq_queue::{Place, QueueId};
 use ferrymq_replication::{DiskReader, Group, NodeId, task};
-use tokio::{sync::Mutex, task::JoinSet, time::timeout};
+use tokio::{
+    sync::Mutex,
+    task::JoinSet,
+    time::{Instant, timeout},
+};
 
-use super::{Intake, ShardState, intake::Answers};
+use super::{Intake, ShardState, in_turn::read_in_turn, intake::Answers};
 
 /// Bytes of entries at which no more are read ahead of consumers.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -118,10 +122,17 @@ impl Replica {
         });
     }
 
-    /// The content of a message. One is read at a time: its whole entry is in memory meanwhile, and in no budget.
-    pub(crate) async fn message(&self, reader: &DiskReader, queue: QueueId, place: Place) -> Option<Bytes> {
+    /// The content of a message. One is read at a time: its whole entry is in memory meanwhile, and in no budget. `None` also
+    /// where its read has not begun by the time that is given.
+    pub(crate) async fn message(
+        &self,
+        reader: &DiskReader,
+        queue: QueueId,
+        place: Place,
+        begin_by: Option<Instant>,
+    ) -> Option<Bytes> {
         let group = self.group.clone();
-        let read = reader.read_in_turn(move || {
+        let read = read_in_turn(reader, begin_by, move || {
             let bytes = group.command(place.entry).ok()?;
             group.machine().machine().open(place.entry, bytes).message(queue, place.ordinal).cloned()
         });
