@@ -22,7 +22,7 @@ use crate::{
     link::{Call, Reply, decode, encode},
     refusal::unavailable,
     session::done,
-    shard::Closing,
+    shard::{Closing, Replica},
 };
 
 /// How long a node may take to say whether it has a session.
@@ -149,10 +149,12 @@ impl Inner {
         }
     }
 
-    /// Lets the catalogue forget queues that are gone in their shards: their deletion was interrupted.
-    pub(super) fn forget_gone(&self, gone: Vec<QueueId>) {
+    /// Lets the catalogue forget queues that are gone in a shard: their deletion was interrupted. One round at a time.
+    pub(super) fn forget_gone(&self, replica: &Arc<Replica>, gone: Vec<QueueId>) {
         let Some(this) = self.itself.upgrade().filter(|_| !gone.is_empty()) else { return };
+        let replica = replica.clone();
         self.spawn(async move {
+            let Ok(_one_at_a_time) = replica.noting_gone.try_lock() else { return };
             for queue in gone {
                 let place = this.catalogue(|catalogue| QueuePlace::find(catalogue, queue));
                 let Ok(Some(place)) = place else { continue };
@@ -319,8 +321,8 @@ mod tests {
 
     use super::*;
     use crate::node::fixture::{
-        catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, open_lanes, session_at, until,
-        until_put,
+        assert_no_tasks_gather, catalogue_of, first_request, form_with_queue, lead_catalogue, leader, node, open_lanes,
+        session_at, until, until_put,
     };
 
     /// A node that leads its catalogue and has a lane to node 2, and the task that answers there.
@@ -509,5 +511,12 @@ mod tests {
         node.replica(queue.shard).unwrap().group.machine().pause(term);
         assert_eq!(node.delete_here(queue.shard, queue.id.get(), Only::default()).now_or_never(), Some(None));
         assert!(node.outbox(queue.shard).is_idle());
+    }
+
+    #[tokio::test]
+    async fn queues_that_are_gone_in_a_shard_are_forgotten_in_one_round_at_a_time() {
+        let (node, queue, _) = leader().await;
+        let replica = node.replica(queue.shard).unwrap();
+        assert_no_tasks_gather(&node, || node.forget_gone(&replica, vec![queue.id])).await;
     }
 }

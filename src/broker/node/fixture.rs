@@ -235,6 +235,20 @@ pub(super) async fn until(is_so: impl Fn() -> bool) {
     timeout(Duration::from_secs(30), waiting).await.unwrap();
 }
 
+/// Runs a step of upkeep again and again, whose task waits for a catalogue that nobody leads. Pauses the clock.
+pub(super) async fn assert_no_tasks_gather(node: &Inner, step: impl Fn()) {
+    tokio::time::pause();
+    let mut running = Vec::new();
+    for _ in 0..10 {
+        step();
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        let mut tasks = node.tasks.lock().unwrap();
+        while tasks.try_join_next().is_some() {}
+        running.push(tasks.len());
+    }
+    assert!(running[0] > 0 && running[9] <= running[0], "{running:?}");
+}
+
 /// Lets something go on until it has put commands into a shard, and gives it up then.
 pub(super) async fn until_put(node: &Inner, shard: u32, asked: impl Future) {
     let mut asked = Box::pin(asked);

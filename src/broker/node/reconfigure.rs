@@ -89,6 +89,7 @@ impl Inner {
                         tracing::debug!(shard, %error, "the shard's members are not told yet who they are");
                         return;
                     }
+                    let Ok(_one_at_a_time) = replica.noting_begun.try_lock() else { return };
                     if let Err(error) = this.change(Command::ShardBegun { shard }).await {
                         tracing::debug!(shard, %error, "not noted yet that the shard has begun");
                     }
@@ -99,8 +100,9 @@ impl Inner {
                 && is_whole(&view, |node| self.reaches(node))
                 && matches!(self.catalogue(|catalogue| catalogue.may_count_as_restored(shard)), Ok(true))
             {
-                let this = this.clone();
+                let (this, replica) = (this.clone(), replica.clone());
                 self.spawn(async move {
+                    let Ok(_one_at_a_time) = replica.noting_restored.try_lock() else { return };
                     if let Err(error) = this.change(Command::ShardRestored { shard }).await {
                         tracing::debug!(shard, %error, "not noted yet that the shard is restored");
                     }
@@ -273,6 +275,12 @@ mod tests {
         assert!(is_whole(&view(&[1, 2, 3]), is_there) && is_whole(&view(&[1, 2]), is_there));
         assert!(!is_whole(&view(&[1, 2]), |_| true), "it is being filled");
         assert!(!is_whole(&view(&[1]), |node| node == 1), "there is one copy");
+    }
+
+    #[tokio::test]
+    async fn a_catalogue_without_a_leader_is_told_once_at_a_time_that_a_shard_has_begun() {
+        let (node, ..) = leader().await;
+        fixture::assert_no_tasks_gather(&node, || node.keep_members()).await;
     }
 
     /// A leader that has begun to hand over takes nothing more, whether or not another one follows.

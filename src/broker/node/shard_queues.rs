@@ -77,7 +77,7 @@ impl Inner {
             let unwanted = there.difference(&wanted).filter(|id| **id <= next);
             let to_delete: Vec<QueueId> = unwanted.filter_map(|id| QueueId::new(*id)).collect();
             let all_made = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED);
-            self.forget_gone(gone);
+            self.forget_gone(&replica, gone);
             self.note_consumers(shard, &replica);
             if under_way.goes_to(shard) || (to_make.is_empty() && to_delete.is_empty() && all_made.is_none()) {
                 continue;

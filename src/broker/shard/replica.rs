@@ -43,6 +43,12 @@ pub(crate) struct Replica {
     pub(crate) intake: Arc<Intake>,
     /// Held while the members are changed.
     pub(crate) reconfiguring: Mutex<()>,
+    /// Held while the catalogue is told that the shard has begun: upkeep finds that again and again until it knows.
+    pub(crate) noting_begun: Mutex<()>,
+    /// The same, that it is restored.
+    pub(crate) noting_restored: Mutex<()>,
+    /// The same, that queues of it are gone.
+    pub(crate) noting_gone: Mutex<()>,
     /// The term in which this replica hands out messages; 0 where it does not.
     serves: Arc<AtomicU64>,
     tasks: std::sync::Mutex<JoinSet<()>>,
@@ -59,7 +65,16 @@ impl Replica {
         tasks.spawn(task::bound(intake.clone().run(group.clone(), answers)));
         let serves = Arc::new(AtomicU64::new(0));
         tasks.spawn(task::bound(follow_leadership(group.clone(), on_leader, serves.clone())));
-        Arc::new(Self { group, intake, reconfiguring: Mutex::default(), serves, tasks: std::sync::Mutex::new(tasks) })
+        Arc::new(Self {
+            group,
+            intake,
+            reconfiguring: Mutex::default(),
+            noting_begun: Mutex::default(),
+            noting_restored: Mutex::default(),
+            noting_gone: Mutex::default(),
+            serves,
+            tasks: std::sync::Mutex::new(tasks),
+        })
     }
 
     /// The term in which this replica leads and hands out messages. Who is told of it tells what its consumers hold, once:
