@@ -132,7 +132,7 @@ async fn early_end(archive: &Archive, source: &ShardSource, cut: u64) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Backup, Base, Gap, LogPart, ShardCut};
+    use ferrymq_archive::{Backup, Base, Gap, GapNote, LogPart, ShardCut};
     use tempfile::TempDir;
 
     use super::*;
@@ -227,6 +227,22 @@ mod tests {
         for target in [RestoreTarget::Time(35), RestoreTarget::Time(51), RestoreTarget::Latest] {
             assert!(missing(&archive, &target, false).await.unwrap().is_empty(), "{target:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_note_of_a_later_gap_hides_no_log_that_ends_before_a_backup() {
+        let directory = TempDir::new().unwrap();
+        let archive = up_to_three(&directory).await;
+        put_backup(&archive, "nightly", 1, 4).await;
+        archive.note_gap(1, &GapNote { gap: Gap { from: 6, complete_until: 50 }, committed: 9 }).await.unwrap();
+        let target = RestoreTarget::Time(40);
+        let refused = missing(&archive, &target, false).await;
+        assert!(matches!(refused, Err(SourceError::BehindBackup { group: 1, last: 3, cut: 4, .. })), "{refused:?}");
+        let partial = find(&archive, &target, true).await.unwrap().restoration;
+        assert_eq!(partial.missing.len(), 1, "{partial:?}");
+        assert_eq!(partial.left[&1].upto, Upto::Time(40), "what is copied yet may be of a later time");
+        put_log(&archive, 4, &[20, 35]).await;
+        assert!(missing(&archive, &target, false).await.unwrap().is_empty());
     }
 
     #[tokio::test]

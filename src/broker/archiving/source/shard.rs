@@ -155,6 +155,11 @@ async fn with_end(
         if time > note.gap.complete_until {
             return Err(SourceError::OpenGap { group, base: source.base, last });
         }
+        // The log ends before the gap begins, as in a copy that is behind: the note says nothing of that end, and a backup may.
+        // No entry up to the gap will do for an end: those that come yet may be of a later time.
+        if next < note.gap.from {
+            return Ok(source);
+        }
     }
     Ok(ShardSource { upto: Upto::Index(last), ..source })
 }
