@@ -426,10 +426,20 @@ impl<M: Machine> Group<M> {
     /// [`ProposeError::NotLeader`]: this replica does not lead, or does not reach a majority.
     pub async fn committed_now(&self) -> Result<u64, ProposeError> {
         // By its lease a leader knows without asking. Where that has run out, it asks the others.
-        let read = match self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
-            Ok(read) => Ok(read),
-            Err(_) => self.raft.get_read_log_id(ReadPolicy::ReadIndex).await,
-        };
+        if let Ok((read, _)) = self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
+            return Ok(read.log_id().index);
+        }
+        self.committed_by_majority().await
+    }
+
+    /// As [`Group::committed_now`], but the others are asked in any case: a lease may outlast its leader, as where the machine
+    /// was paused together with its clock.
+    ///
+    /// # Errors
+    ///
+    /// As of [`Group::committed_now`].
+    pub async fn committed_by_majority(&self) -> Result<u64, ProposeError> {
+        let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
         read.map(|(read, _)| read.log_id().index).map_err(|_| ProposeError::NotLeader)
     }
 

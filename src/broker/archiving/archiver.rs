@@ -18,13 +18,13 @@ use tokio::{
 
 use super::{
     Archiving, ArchivingError,
-    astray::AstrayShards,
+    astray::{Astray, AstrayShards},
     backlog::Backlog,
     base,
     contact::Contact,
     figures::{ArchiveFigures, LAG_BOUNDS},
     gap::note_during,
-    place::{PART_BYTES, Place, last_time, unless_damaged},
+    place::{PART_BYTES, Place, follows_part, last_time, note_astray, unless_damaged},
     prune::clear_away,
     prunes::Prunes,
 };
@@ -193,6 +193,8 @@ impl Archiver {
             // The archive did all that it was asked for.
             Err(ArchivingError::Astray(astray)) => {
                 self.astray.note(astray, leadership.term);
+                // As where that was found at once: no base is renewed behind the other history.
+                self.places().remove(&group.id());
                 self.changes.send_modify(|count| *count += 1);
             }
             stepped => {
@@ -302,7 +304,7 @@ impl Archiver {
             }
             self.contact.have_turn(bytes).await;
             reached = true;
-            self.put(id, found, &mut place).await?;
+            self.put(group, found, &mut place).await?;
             if place.is_torn {
                 continue;
             }
@@ -336,9 +338,19 @@ impl Archiver {
         Ok(place)
     }
 
-    /// Writes the part that comes next; or finds that what is there in its place is damaged.
-    async fn put(&self, group: u32, found: Committed, place: &mut Place) -> Result<(), ArchivingError> {
-        let archive = self.archive().await?;
+    /// Writes the part that comes next; or finds that what is there in its place is damaged, or of another history.
+    async fn put<M: Machine>(
+        &self,
+        group: &Group<M>,
+        found: Committed,
+        place: &mut Place,
+    ) -> Result<(), ArchivingError> {
+        let (id, archive) = (group.id(), self.archive().await?);
+        // Terms never go back within one history, and nobody could read a part in which they do.
+        if found.entries.first().is_some_and(|entry| entry.term < place.term_before) {
+            note_astray(&archive, id, place.next).await;
+            return Err(Astray { shard: id, last: place.next.saturating_sub(1) }.into());
+        }
         let entries: Vec<Entry> = found
             .entries
             .into_iter()
@@ -348,7 +360,7 @@ impl Archiver {
         // Whatever was confirmed before then was taken by the leader before the last of these.
         let until = last_time(entries.iter().map(|entry| entry.time));
         // The entry before may be gone from here: it is archived.
-        let part = LogPart { group, first: found.first, term_before: place.term_before, entries };
+        let part = LogPart { group: id, first: found.first, term_before: place.term_before, entries };
         let (first, next, last_term) = (part.first, part.next(), part.last_term());
         let bytes = part.entries.iter().map(LogPart::bytes_of).sum::<usize>() as u64;
         match archive.put_log(part).await? {
@@ -358,8 +370,10 @@ impl Archiver {
                 place.until = place.until.max(until);
             }
             // Another leader was here, or an answer was lost: what is there has the same entries, if more or fewer of them.
-            Put::Exists => match unless_damaged(&archive, || archive.log_part(group, first)).await? {
+            // Not so where brokers on a copy of the volumes were here.
+            Put::Exists => match unless_damaged(&archive, || archive.log_part(id, first)).await? {
                 Some(part) => {
+                    follows_part(&archive, group, &part).await?;
                     place.go_on_at(part.next(), part.last_term());
                     place.until = place.until.max(last_time(part.entries.iter().map(|entry| entry.time)));
                 }

@@ -1,5 +1,5 @@
-//! Shards of which the archive has what this cluster has not: its volumes were brought back as they were earlier. An object
-//! is written once, so that nothing else can go in the place of that.
+//! Shards of which the archive has what this cluster has not: its volumes were brought back as they were earlier, or brokers
+//! on a copy of them archive in the same folder. An object is written once, so that nothing else can go in the place of that.
 
 use std::{
     collections::BTreeMap,
@@ -12,8 +12,9 @@ use ferrymq_replication::task;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the archive has entries of shard {shard} up to {last} that this cluster has not: its volumes were brought back as they \
-     were earlier. What it confirms from now on is not archived; give spec.backup.destination another prefix, or another \
-     volume: archiving begins anew there, and what the archive has stays where it is"
+     were earlier, or brokers on a copy of them archive in the same folder. What it confirms from now on is not archived; \
+     cut any such copy off from the destination, and give spec.backup.destination another prefix, or another volume: \
+     archiving begins anew there, and what the archive has stays where it is"
 )]
 pub(crate) struct Astray {
     pub(super) shard: u32,

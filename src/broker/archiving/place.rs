@@ -148,9 +148,7 @@ impl Place {
             Err(ArchivingError::Astray(astray)) => {
                 // Where the archive has only a base, a leader that has let go of its log looks for the note behind that.
                 let next = last_base.filter(|_| place.next == 0).map_or(place.next, |base| base.index + 1);
-                if let Err(error) = archive.note_astray(id, next).await {
-                    tracing::warn!(shard = id, %error, "the next leader is not told that the archive has another history");
-                }
+                note_astray(archive, id, next).await;
                 Err(astray.into())
             }
             Ok(false) if place.next > 0 => match archive.is_astray(id, place.next).await? {
@@ -268,6 +266,13 @@ impl Place {
     }
 }
 
+/// Tells later leaders that the archive of a shard, which ends before this entry, has another history.
+pub(super) async fn note_astray(archive: &Archive, shard: u32, next: u64) {
+    if let Err(error) = archive.note_astray(shard, next).await {
+        tracing::warn!(shard, %error, "the next leader is not told that the archive has another history");
+    }
+}
+
 /// The last of these bases of a group that ends with this entry; none where it is damaged.
 async fn base_at(archive: &Archive, group: u32, bases: &[String], index: u64) -> Result<Option<Base>, ArchiveError> {
     let Some(id) = bases.iter().rfind(|id| Base::index_in(id).parse::<u64>() == Ok(index)) else { return Ok(None) };
@@ -308,7 +313,7 @@ async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>)
     let astray = Astray { shard: group.id(), last };
     if group.view().applied < last {
         // Who leads has committed all that was ever archived. That it still leads must be certain: later leaders believe it.
-        return Err(match group.committed_now().await {
+        return Err(match group.committed_by_majority().await {
             Ok(committed) if committed < last => astray.into(),
             _ => ArchivingError::NotLeader(group.id()),
         });
@@ -348,6 +353,20 @@ async fn follows_log<M: Machine>(
         }
     }
     Ok(true)
+}
+
+/// That this group goes on behind a part which was there in the place of its next one. A leader that was replaced cannot tell
+/// where that has more than it has applied, and leaves it to the next one.
+pub(super) async fn follows_part<M: Machine>(
+    archive: &Archive,
+    group: &Group<M>,
+    part: &LogPart,
+) -> Result<(), ArchivingError> {
+    let compared = follows_log(archive, group, part, &[]).await;
+    if matches!(compared, Err(ArchivingError::Astray(_))) {
+        note_astray(archive, group.id(), part.next()).await;
+    }
+    compared.map(|_| ())
 }
 
 /// That this group has no other entry where a base has its last command, which is given by index and time.

@@ -7,7 +7,7 @@ use tokio::{
     time::{advance, pause, resume},
 };
 
-use super::*;
+use super::{lost_answers::one_entry_behind, *};
 
 /// Three replicas. At first only 1 can call the others, so that it leads; once it is cut off, they call each other.
 #[derive(Default)]
@@ -151,4 +151,23 @@ async fn a_shard_without_a_majority_holds_up_no_base_of_another_one() {
     assert_eq!(archive.abandoned_bases(8, u64::MAX).await.unwrap(), [""; 0], "nothing is written in vain");
     first.stop().await;
     healthy.stop().await;
+}
+
+#[tokio::test]
+async fn who_is_cut_off_takes_a_longer_part_of_the_next_leader_for_no_other_history() {
+    let (directory, three) = (TempDir::new().unwrap(), Arc::new(Three::default()));
+    let [first, second, third] = replicas(&directory, &three).await;
+    let (archive, archiver) = archive_in(&directory);
+    let (index, own) = one_entry_behind(&archiver, &first).await;
+    let (term_before, election) = (own.term, Entry { term: own.term + 1, time: 0, command: None });
+    archive.put_log(LogPart { group: 8, first: index, term_before, entries: vec![own, election] }).await.unwrap();
+    // While its lease lasts, as after a pause of its machine, and when that has run out.
+    three.is_cut_off.store(true, Ordering::SeqCst);
+    timeout(Duration::from_secs(30), archiver.step(&first)).await.unwrap();
+    cut_off(&three, &second, &third).await;
+    timeout(Duration::from_secs(30), archiver.step(&first)).await.unwrap();
+    assert_eq!(archiver.figures().failing, None);
+    assert_eq!(archive.last_astray(8).await.unwrap(), None);
+    assert_eq!(archiver.places().get(&8).map(|place| place.next), Some(index));
+    first.stop().await;
 }
