@@ -51,7 +51,10 @@ impl Catalogue {
         let host = &topic.virtual_host;
         let Some(content) = self.records.virtual_hosts.get(host) else { return 0 };
         let before = self.records.topics.get(&(host.clone(), topic.name.clone()));
-        let had = before.map(|before| named_by(&before.spec)).unwrap_or_default();
+        let mut had = before.map(|before| named_by(&before.spec)).unwrap_or_default();
+        // What its queues get from its exchange goes too where it is not wanted, whoever made it: as a topic that was given up.
+        let to_its_own = topic.queues.iter().flat_map(|queue| content.bindings_between(&topic.name, &queue.name));
+        had.extend(to_its_own.map(|it| (it.exchange.as_str(), it.queue.as_str(), it.key.as_str())));
         let wanted = named_by(topic);
         let (mut added, mut freed) = (0_u64, 0_u64);
         // By exchange and key: how many queues come, and how many go.
@@ -152,5 +155,18 @@ mod tests {
         let (virtual_host, name) = ("/".to_owned(), "life".to_owned());
         catalogue.apply(Command::RemoveTopic { virtual_host, name, owner_uid: "o".into(), delete: false });
         assert_eq!(catalogue.growth_by(&spec), 0);
+    }
+
+    #[test]
+    fn what_a_topic_drops_of_one_that_was_given_up_makes_room_for_it() {
+        let mut catalogue = of(1, 1);
+        let own = |key: &str| TopicSpec { bindings: Vec::new(), ..topic("life", &["a", "b"], &[key]) };
+        declare(&mut catalogue, own("paid.*"));
+        let (virtual_host, name) = ("/".to_owned(), "life".to_owned());
+        catalogue.apply(Command::RemoveTopic { virtual_host, name, owner_uid: "o".into(), delete: false });
+        assert_eq!(catalogue.growth_by(&own("sent.*")), 0);
+        let (before, growth) = (catalogue.binding_bytes, catalogue.growth_by(&own("billed.*.#")));
+        declare(&mut catalogue, own("billed.*.#"));
+        assert_eq!(growth, catalogue.binding_bytes - before);
     }
 }

@@ -48,7 +48,7 @@ impl Inner {
         let most = self.settings.memory_high_water / FOR_TOPICS;
         let Some(left) = most.checked_sub(there + growth) else {
             return Err(TopicRefusal::Invalid(format!(
-                "no memory for the topic's new bindings, so it stays as it was: they would take {} MiB more, those of the \
+                "no memory for the topic's new bindings, so it is not declared: they would take {} MiB more, those of the \
                  cluster take {} MiB, and all may take {} MiB, half of memoryHighWater; use fewer or shorter keys and \
                  patterns, remove other bindings, or give the brokers more memory",
                 growth.div_ceil(MIB),
