@@ -12,8 +12,13 @@ use tokio::time::Instant;
 use super::{Inner, TopicRefusal};
 use crate::catalogue::TopicSpec;
 
-/// The part of the memory of a node beyond which topics make no more bindings: twice that of clients, who cannot use it up.
+/// The part of the memory of a node beyond which topics add only little to the bindings: twice that of clients, who cannot use it up.
 const FOR_TOPICS: u64 = 2;
+/// The part of that memory up to which what a declaration adds is little: some 7,000 plain bindings for each GiB.
+const LITTLE: u64 = 256;
+/// The part of it that there is beyond [`FOR_TOPICS`] for those that add little: a few large topics are not to keep all others from
+/// being made or replaced. With the exchanges and queues of clients, it is all still below the high-water mark.
+const RESERVE: u64 = 8;
 /// How long a declaration keeps its room where it gets no answer: it may be in the log though nobody waits for it any more.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 const MIB: u64 = 1 << 20;
@@ -45,11 +50,16 @@ impl Inner {
         if growth == 0 {
             return Ok(());
         }
-        let most = self.settings.memory_high_water / FOR_TOPICS;
+        let mark = self.settings.memory_high_water;
+        let (most, part) = if growth <= mark / LITTLE {
+            (mark / FOR_TOPICS + mark / RESERVE, "five eighths")
+        } else {
+            (mark / FOR_TOPICS, "half")
+        };
         let Some(left) = most.checked_sub(there + growth) else {
             return Err(TopicRefusal::Invalid(format!(
                 "no memory for the topic's new bindings, so it is not declared: they would take {} MiB more, those of the \
-                 cluster take {} MiB, and all may take {} MiB, half of memoryHighWater; use fewer or shorter keys and \
+                 cluster take {} MiB, and all may take {} MiB, {part} of memoryHighWater; use fewer or shorter keys and \
                  patterns, remove other bindings, or give the brokers more memory",
                 growth.div_ceil(MIB),
                 there.div_ceil(MIB),
@@ -122,5 +132,22 @@ mod tests {
         fewer.queues[0].keys.push("#".to_owned());
         node.take_room_for(&fewer).unwrap();
         assert!(matches!(node.take_room_for(&topic("life", 10)), Err(TopicRefusal::Invalid(_))));
+    }
+
+    #[tokio::test]
+    async fn beyond_the_limit_a_topic_that_adds_little_is_declared_until_the_reserve_is_used_up() {
+        let node = node().await;
+        let group = catalogue_of(&node).await;
+        form_with_queue(&node, None);
+        let with_keys = |count: u32| {
+            let mut heir = topic("heir", 0);
+            heir.queues[0].keys.extend((0..count).map(|number| format!("paid.{number}")));
+            heir
+        };
+        group.machine().catalogue.apply(Command::DeclareTopic { topic: topic("life", 6), empty: Vec::new() });
+        node.take_room_for(&with_keys(1)).unwrap();
+        assert!(matches!(node.take_room_for(&with_keys(20)), Err(TopicRefusal::Invalid(_))), "that is not little");
+        group.machine().catalogue.apply(Command::DeclareTopic { topic: topic("life", 7), empty: Vec::new() });
+        assert!(matches!(node.take_room_for(&with_keys(1)), Err(TopicRefusal::Invalid(_))));
     }
 }
