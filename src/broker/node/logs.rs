@@ -11,7 +11,7 @@ use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
-    time::Instant,
+    time::{Instant, timeout_at},
 };
 
 use super::{
@@ -30,6 +30,8 @@ use crate::{
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 /// How long an answer may take beyond that, where the link does not hold it up.
 const DISTANCE: Duration = Duration::from_secs(5);
+/// What a read has left at least to begin, once it has its room: one that is refused makes its node turn to another replica.
+const TO_BEGIN: Duration = Duration::from_millis(500);
 /// Why a read of another node is refused that has not had its turn.
 const BUSY: &str = "too many reads wait for the disk of this node";
 /// Entries whose messages are trimmed from a log at a time: every mirror has the shard locked meanwhile, and lists them in memory.
@@ -152,20 +154,20 @@ impl Inner {
         let replica = self.replica(shard).ok_or_else(|| format!("shard {shard} is not on this node"))?;
         let queue = QueueId::new(queue).ok_or("no log has the number 0")?;
         let wait = Duration::from_millis(wait.into()).min(WAIT);
-        let begin_by = Some(Instant::now() + WAIT + DISTANCE - TO_READ);
+        let begin_by = Instant::now() + WAIT + DISTANCE - TO_READ;
         let mut found = replica.until_found(&LogRead { queue, from, wait }).await;
         // Who reads a message of another queue again has taken memory for it, and gives it back after a few empty answers.
         let is_log = || matches!(self.catalogue(|catalogue| catalogue.log(queue).is_some()), Ok(true));
         let Some(bytes) = replica.bytes_if_large(queue, &found).filter(|_| is_log()) else {
-            return Ok(replica.read_found(&self.reader, queue, found, begin_by).await.ok_or(BUSY)?.encode());
+            return Ok(replica.read_found(&self.reader, queue, found, Some(begin_by)).await.ok_or(BUSY)?.encode());
         };
         let mut room = self.log_answers.try_take(asker, bytes);
         if room.is_none() {
             found.let_go();
-            room = self.log_answers.take(asker, bytes).await;
+            room = timeout_at(begin_by - TO_BEGIN, self.log_answers.take(asker, bytes)).await.ok().flatten();
         }
         let Some(room) = room else { return Ok(LogBatch::default().encode()) };
-        let answer = replica.read_found(&self.reader, queue, found, begin_by).await.ok_or(BUSY)?.encode();
+        let answer = replica.read_found(&self.reader, queue, found, Some(begin_by)).await.ok_or(BUSY)?.encode();
         Ok(room.around(answer))
     }
 
@@ -337,6 +339,20 @@ mod tests {
         assert!(next.as_mut().now_or_never().is_none());
         let written = waiting.pop().unwrap().to_vec();
         assert!(next.await.unwrap() == written, "it gets the same from the journal");
+    }
+
+    #[tokio::test]
+    async fn a_read_whose_message_came_late_waits_for_room_only_while_it_could_still_begin() {
+        let (node, queue, _) = leader().await;
+        let _all = node.log_answers.try_take(2, u64::MAX).unwrap();
+        let mut read = Box::pin(node.read_log_here(2, queue.shard, queue.id.get(), 1, u32::MAX));
+        assert!(read.as_mut().now_or_never().is_none());
+        let begin_by = Instant::now() + WAIT + DISTANCE - TO_READ;
+        overfill_with(&node, &queue, vec![7; 300 << 10].into()).await;
+        tokio::time::pause();
+        // As long as it may have waited for the message, and for its turn.
+        tokio::time::advance(2 * WAIT).await;
+        assert_eq!(timeout_at(begin_by, read).await, Ok(Ok(LogBatch::default().encode())));
     }
 
     /// Keeps a node from reading its journal for anybody, until what this gives is dropped.
