@@ -18,8 +18,8 @@ use tokio::{
 
 use super::{
     OpenSession, ScrubFigures, Settings, clock::Clocks, crowd::Crowd, currency::Currency, distant_reads::DistantReads,
-    late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, passwords::Passwords,
-    reach::Reach, search::Search, topic_room::TopicRoom, willingness::Willingness,
+    late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, memory_alarm::MemoryAlarm,
+    passwords::Passwords, reach::Reach, search::Search, topic_room::TopicRoom, willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -77,8 +77,7 @@ pub(crate) struct Inner {
     pub(super) blocked: watch::Sender<Option<String>>,
     /// Held while it is looked whether they are to, and told: or clients may be told last what was found first.
     pub(super) updating_blocked: Mutex<()>,
-    /// This node took more memory than publishers may fill, and has not got well below that since.
-    pub(super) short_of_memory: AtomicBool,
+    pub(super) memory_alarm: MemoryAlarm,
     pub(super) willingness: Willingness,
     pub(super) stopping: AtomicBool,
     pub(super) was_ready: AtomicBool,
@@ -168,7 +167,7 @@ impl Inner {
             next_session: AtomicU64::new(1),
             blocked: watch::channel(None).0,
             updating_blocked: Mutex::default(),
-            short_of_memory: AtomicBool::new(false),
+            memory_alarm: MemoryAlarm::default(),
             willingness: Willingness::default(),
             stopping: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),

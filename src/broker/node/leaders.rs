@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Mutex, PoisonError, Weak, atomic::Ordering},
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::Duration,
 };
 
@@ -367,12 +367,8 @@ impl Inner {
     }
 
     fn is_over_high_water(&self) -> bool {
-        let limit = self.settings.memory_high_water;
-        // Goes off only when well below, so that it does not flap. That another node is short makes this one no shorter.
-        let limit = if self.short_of_memory.load(Ordering::Relaxed) { limit - limit / 10 } else { limit };
-        let is_over = (self.settings.memory_used)() > limit;
-        self.short_of_memory.store(is_over, Ordering::Relaxed);
-        is_over
+        // That another node is short makes this one no shorter.
+        self.memory_alarm.look((self.settings.memory_used)(), self.settings.memory_high_water)
     }
 
     /// Blocks publishers while this node or another one has too much in memory, and lets them go on after.

@@ -23,6 +23,7 @@
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
+//! | `memory_alarm.rs` | whether this node takes too much memory for publishers to go on |
 //! | `reach.rs` | with which nodes this one is linked both ways |
 //! | `succession.rs` | to whom leadership goes |
 //! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
@@ -85,6 +86,7 @@ mod logs;
 mod looked_into;
 mod lost;
 mod membership;
+mod memory_alarm;
 mod offsets;
 mod owned;
 mod passwords;
