@@ -153,17 +153,7 @@ mod tests {
     /// A topic whose one queue, `<name>.in`, is bound to its exchange by so many keys.
     fn topic(name: &str, keys: usize) -> TopicSpec {
         let keys = (0..keys).map(|key| key.to_string()).collect();
-        TopicSpec {
-            virtual_host: "/".into(),
-            name: name.into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Direct,
-            mirrors: None,
-            bindings: Vec::new(),
-            queues: vec![TopicQueueSpec { name: format!("{name}.in"), keys }],
-        }
+        TopicSpec::of(name, ExchangeKind::Direct, vec![TopicQueueSpec { name: format!("{name}.in"), keys }])
     }
 
     fn declare(catalogue: &mut Catalogue, topic: TopicSpec) {

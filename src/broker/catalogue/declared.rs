@@ -109,15 +109,8 @@ mod tests {
         let from = |key: &String| TopicBindingSpec { source: "amq.topic".into(), key: key.clone() };
         let queue = |name: &&str| TopicQueueSpec { name: (*name).to_owned(), keys: keys.clone() };
         TopicSpec {
-            virtual_host: "/".into(),
-            name: name.into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Topic,
-            mirrors: None,
             bindings: keys.iter().map(from).collect(),
-            queues: queues.iter().map(queue).collect(),
+            ..TopicSpec::of(name, ExchangeKind::Topic, queues.iter().map(queue).collect())
         }
     }
 

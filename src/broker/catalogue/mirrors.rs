@@ -58,15 +58,12 @@ mod tests {
     /// A topic that asks for three mirrors.
     fn topic(queues: &[&str]) -> TopicSpec {
         TopicSpec {
-            virtual_host: "/".into(),
-            name: "life".into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Topic,
             mirrors: Some(3),
-            bindings: Vec::new(),
-            queues: queues.iter().map(|name| TopicQueueSpec { name: (*name).to_owned(), keys: Vec::new() }).collect(),
+            ..TopicSpec::of(
+                "life",
+                ExchangeKind::Topic,
+                queues.iter().map(|name| TopicQueueSpec { name: (*name).to_owned(), keys: Vec::new() }).collect(),
+            )
         }
     }
 

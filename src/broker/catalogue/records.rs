@@ -223,3 +223,21 @@ impl VirtualHostRecords {
         self.bindings.range(first..).take_while(move |binding| binding.exchange == exchange && binding.queue == queue)
     }
 }
+
+#[cfg(test)]
+impl TopicSpec {
+    /// One of the owner `o` in `/`, which adopts what is there and has neither bindings nor mirrors of its own.
+    pub(crate) fn of(name: &str, kind: ExchangeKind, queues: Vec<TopicQueueSpec>) -> Self {
+        Self {
+            virtual_host: "/".into(),
+            name: name.into(),
+            owner_name: "o".into(),
+            owner_uid: "o".into(),
+            adopt: true,
+            kind,
+            mirrors: None,
+            bindings: Vec::new(),
+            queues,
+        }
+    }
+}

@@ -133,15 +133,8 @@ mod tests {
         machine.catalogue = with_unused_shards();
         machine.catalogue.apply(DRAIN);
         let topic = TopicSpec {
-            virtual_host: "/".into(),
-            name: "life".into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Topic,
             mirrors: Some(5),
-            bindings: Vec::new(),
-            queues: vec![TopicQueueSpec { name: "paid".into(), keys: Vec::new() }],
+            ..TopicSpec::of("life", ExchangeKind::Topic, vec![TopicQueueSpec { name: "paid".into(), keys: Vec::new() }])
         };
         let command = CatalogueMachine::encode(&Command::DeclareTopic { topic, empty: Vec::new() }).unwrap();
         machine.apply(Applied { index: 2, term: 1, time: 0 }, command, &mut Vec::new());

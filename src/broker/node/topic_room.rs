@@ -95,17 +95,7 @@ mod tests {
     /// With so many patterns, of which the fixture's node has room for five.
     fn topic(name: &str, patterns: u32) -> TopicSpec {
         let keys = (0..patterns).map(|number| format!("{number}{}*", ".".repeat(250))).collect();
-        TopicSpec {
-            virtual_host: "/".into(),
-            name: name.into(),
-            owner_name: "o".into(),
-            owner_uid: "o".into(),
-            adopt: true,
-            kind: ExchangeKind::Topic,
-            mirrors: None,
-            bindings: Vec::new(),
-            queues: vec![TopicQueueSpec { name: name.into(), keys }],
-        }
+        TopicSpec::of(name, ExchangeKind::Topic, vec![TopicQueueSpec { name: name.into(), keys }])
     }
 
     #[tokio::test]
