@@ -13,12 +13,14 @@ use std::{
 
 use anyhow::{Context, anyhow, ensure};
 use clap::{Parser, Subcommand};
+use ferrymq_admin_api::Configuration;
 use ferrymq_allocator::{Allocator, Purger};
 use ferrymq_cli::{
     ctl::{self, CtlError},
     dev::asked_to_stop,
     mq,
 };
+use tokio::runtime::Builder;
 use tracing_subscriber::EnvFilter;
 
 mod launch;
@@ -65,18 +67,9 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     log(&arguments.command);
     ferrymq_tls::install();
-    let mut builder = match arguments.command {
-        // It shares its machine with what it measures, and costs the least on one thread.
-        // The operator waits for others most of the time; a thread more is memory more.
-        Command::Bench(_) | Command::Operator => tokio::runtime::Builder::new_current_thread(),
-        _ => tokio::runtime::Builder::new_multi_thread(),
-    };
-    let runtime = builder.enable_all().build();
-    let done = match runtime {
-        Ok(runtime) => runtime.block_on(run(arguments.command)),
-        Err(error) => Err(error.into()),
-    };
-    match done {
+    #[cfg(target_os = "linux")]
+    without_huge_pages();
+    match run(arguments.command) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("ferrymq: {error:#}");
@@ -85,44 +78,60 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(command: Command) -> anyhow::Result<ExitCode> {
+/// Where a machine gives them to all, memory is resident 2 MiB at a time, and what is given back is filled up again.
+#[cfg(target_os = "linux")]
+fn without_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::info!(%error, "transparent huge pages cannot be turned off: more memory may be resident");
+    }
+}
+
+fn run(command: Command) -> anyhow::Result<ExitCode> {
+    let (mut one_thread, mut threads) = (Builder::new_current_thread(), Builder::new_multi_thread());
     match command {
-        Command::Operator => ferrymq_operator::run(ferrymq_operator::Settings::from_environment()?).await?,
-        Command::Broker { config } => broker(config).await?,
-        Command::Dev(arguments) => {
-            let stop = asked_to_stop();
-            ferrymq_cli::dev::run(&arguments, &launch::InThisProcess, stop, &mut std::io::stdout()).await?;
+        // It waits for others most of the time; a thread more is memory more.
+        Command::Operator => {
+            on(&mut one_thread, ferrymq_operator::run(ferrymq_operator::Settings::from_environment()?))??;
         }
+        Command::Broker { config } => {
+            let configuration = ferrymq_server::read_configuration(&config)?;
+            on(threads.worker_threads(ferrymq_server::worker_threads(&configuration)), broker(configuration))??;
+        }
+        Command::Dev(arguments) => on(&mut threads, async {
+            ferrymq_cli::dev::run(&arguments, &launch::InThisProcess, asked_to_stop(), &mut std::io::stdout()).await
+        })??,
         Command::Ctl(arguments) => {
-            let answer = ctl::run(&arguments).await?;
-            print!("{}", answer.text);
+            // Before the runtime ends, which waits for a lookup that hangs.
+            let answer =
+                on(&mut threads, async { ctl::run(&arguments).await.inspect(|answer| print!("{}", answer.text)) })??;
             return Ok(answer.exit_code.into());
         }
-        Command::Bench(arguments) => {
-            let (mut out, mut aside) = (std::io::stdout(), std::io::stderr());
-            ferrymq_bench::run(&arguments, asked_to_stop(), &mut out, &mut aside).await?;
-        }
+        // It shares its machine with what it measures, and costs the least on one thread.
+        Command::Bench(arguments) => on(&mut one_thread, async {
+            ferrymq_bench::run(&arguments, asked_to_stop(), &mut std::io::stdout(), &mut std::io::stderr()).await
+        })??,
         Command::Crds => print!("{}", ferrymq_api::crds_yaml()?),
     }
     Ok(ExitCode::SUCCESS)
 }
 
+/// Does this on such a runtime, which ends with it.
+fn on<T>(runtime: &mut Builder, work: impl Future<Output = T>) -> std::io::Result<T> {
+    Ok(runtime.enable_all().build()?.block_on(work))
+}
+
 /// What `kubectl mq` runs.
 fn plugin() -> ExitCode {
     let arguments = mq::Arguments::parse();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let done = match runtime {
-        Ok(runtime) => runtime.block_on(async {
-            let mut out = std::io::stdout();
-            let terminal = out.is_terminal();
-            tokio::select! {
-                done = mq::run(&arguments, &mut out, terminal) => done.map_err(anyhow::Error::from),
-                () = asked_to_stop() => Ok(mq::Ended::Well),
-            }
-        }),
-        Err(error) => Err(error.into()),
-    };
-    match done {
+    let done = on(&mut Builder::new_current_thread(), async {
+        let mut out = std::io::stdout();
+        let terminal = out.is_terminal();
+        tokio::select! {
+            done = mq::run(&arguments, &mut out, terminal) => done.map_err(anyhow::Error::from),
+            () = asked_to_stop() => Ok(mq::Ended::Well),
+        }
+    });
+    match done.unwrap_or_else(|error| Err(error.into())) {
         Ok(mq::Ended::Well) => ExitCode::SUCCESS,
         Ok(mq::Ended::Stalled) => ExitCode::FAILURE,
         Err(error) => {
@@ -132,8 +141,7 @@ fn plugin() -> ExitCode {
     }
 }
 
-async fn broker(config: PathBuf) -> anyhow::Result<()> {
-    let configuration = ferrymq_server::read_configuration(&config)?;
+async fn broker(configuration: Configuration) -> anyhow::Result<()> {
     // A copy has the token and the identity of its original, and would take that one's place at all other brokers.
     if let Ok(namespace) = env::var("FERRYMQ_POD_NAMESPACE") {
         ensure!(

@@ -46,6 +46,7 @@ pub use archives::{ArchiveOpenError, open_archive};
 pub use ferrymq_amqp::check_publish;
 pub use ferrymq_broker::{DataProblem, DataReport, FileReport, VerifyError, absent_shards};
 pub use ferrymq_core::RoutingKey;
+pub use memory::worker_threads;
 pub use metrics::sample_metrics;
 pub use start::{Running, StartError, read_configuration, start};
 pub use verify::verify;

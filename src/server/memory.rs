@@ -1,11 +1,15 @@
 //! How much memory a broker takes, and may take.
 
-use std::fs;
+use std::{env, fs, num::NonZeroUsize, thread::available_parallelism};
+
+use ferrymq_admin_api::Configuration;
 
 /// The share of what there is that a broker may take before publishers wait: the rest is for what is under way by then.
 const SHARE: f64 = 0.6;
 /// Where nothing can be found out.
 const UNKNOWN: u64 = 1 << 30;
+/// A broker has one thread that serves for so many bytes of its high-water mark.
+const BYTES_FOR_A_WORKER: u64 = 128 << 20;
 
 /// Bytes of memory that this process takes (resident); 0 where that cannot be found out. Pages of files, such as the program
 /// itself, do not count: the system takes them back before it kills anybody.
@@ -20,8 +24,26 @@ fn resident_in(statm: &str, page_bytes: u64) -> Option<u64> {
     Some(pages(1)?.saturating_sub(pages(2)?) * page_bytes)
 }
 
-/// Bytes of memory beyond which publishers wait, where the configuration does not say.
-pub(crate) fn default_high_water() -> u64 {
+/// Bytes of memory beyond which publishers wait.
+pub(crate) fn high_water(configuration: &Configuration) -> u64 {
+    configuration.memory_high_water_bytes.unwrap_or_else(default_high_water)
+}
+
+/// How many threads are to serve in a broker: one for each core, or as many as `TOKIO_WORKER_THREADS` says; but beyond two, only
+/// one for each 128 MiB of its high-water mark. The allocator keeps memory for each, which one that sleeps does not give back:
+/// docs/decisions/0026-freed-memory.md.
+#[must_use]
+pub fn worker_threads(configuration: &Configuration) -> usize {
+    let said = env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());
+    let cores = said.or_else(|| available_parallelism().ok()).map_or(1, NonZeroUsize::get);
+    workers_within(high_water(configuration), cores)
+}
+
+fn workers_within(high_water: u64, cores: usize) -> usize {
+    usize::try_from(high_water / BYTES_FOR_A_WORKER).unwrap_or(cores).max(2).min(cores)
+}
+
+fn default_high_water() -> u64 {
     let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
     let limits = limits.iter().filter_map(|path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok());
     let available = limits.chain(total()).min().unwrap_or(UNKNOWN);
@@ -53,6 +75,13 @@ mod tests {
         assert_eq!(resident_in("9 3 1 0\n", 4096), Some(8192));
         assert!(used() > 0);
         assert!(default_high_water() > 0);
+    }
+
+    #[test]
+    fn threads_serve_as_far_as_there_are_cores_and_memory_for_them() {
+        assert_eq!(workers_within(share_of(1 << 30), 128), 4);
+        assert_eq!(workers_within(share_of(64 << 30), 16), 16);
+        assert_eq!((workers_within(16 << 20, 128), workers_within(16 << 20, 1)), (2, 1));
     }
 
     #[test]

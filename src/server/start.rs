@@ -145,7 +145,7 @@ pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<Stri
         None => Arc::new(Tcp),
     };
     let disk_bytes = disk::used(&configuration.data_directory).map(|disk| disk.capacity_bytes);
-    let memory_high_water = configuration.memory_high_water_bytes.unwrap_or_else(memory::default_high_water);
+    let memory_high_water = memory::high_water(&configuration);
     let cluster = &configuration.cluster;
     let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes));
     let restore_from = configuration.restore_from.as_ref().map(archives::opener);

@@ -68,6 +68,8 @@ impl Broker {
         let mut command = Command::new("sh");
         command.args(["-c", &script, "sh"]).arg(binary()).args(["broker", "--config"]).arg(&file);
         command.env("FERRYMQ_NODE_NAME", "besieged-0").stdin(Stdio::null());
+        // As on a large machine, in a container whose processors have no limit.
+        command.env("TOKIO_WORKER_THREADS", "128");
         let process = command.stderr(File::create(folder.path().join("log")).unwrap()).spawn().unwrap();
         let admin = Client::new(&format!("http://{admin}"), "secret").unwrap();
         let mut broker = Self { process, folder, address, admin };
@@ -112,9 +114,14 @@ impl Broker {
 
     /// The most bytes of memory that it ever had.
     pub(crate) fn most_memory(&self) -> u64 {
+        self.status("VmHWM:") * 1024
+    }
+
+    /// The number behind this name in what the kernel says of its process.
+    pub(crate) fn status(&self, name: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.id())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        line.trim().strip_suffix(" kB").unwrap().parse::<u64>().unwrap() * 1024
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        line.split_whitespace().next().unwrap().parse().unwrap()
     }
 }
 

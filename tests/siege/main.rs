@@ -89,6 +89,14 @@ async fn strangers_get_none_of_the_descriptors_that_are_kept_for_the_disk_and_ke
     assert!(open < DESCRIPTORS * 5 / 8, "{open} descriptors of {DESCRIPTORS} are open");
 }
 
+#[tokio::test]
+async fn a_broker_with_little_memory_on_a_large_machine_has_few_threads_and_no_huge_pages() {
+    let broker = Broker::start().await;
+    let threads = broker.status("Threads:");
+    assert!(threads < 64, "{threads} threads keep memory, and publishers would wait for good after a burst");
+    assert_eq!(broker.status("THP_enabled:"), 0);
+}
+
 /// One message of a hundred took this long, or longer.
 fn p99(trips: &[Trip]) -> Duration {
     let mut took: Vec<Duration> = trips.iter().map(|trip| trip.took).collect();
