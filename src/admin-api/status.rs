@@ -179,7 +179,7 @@ pub struct ShardView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Safety {
-    /// Every shard of this node keeps its majority, in sync, without it.
+    /// Every shard of this node keeps its majority, in sync and linked, without it.
     pub safe: bool,
     /// Why not, as a sentence.
     pub reason: String,

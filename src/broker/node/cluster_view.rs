@@ -295,7 +295,8 @@ impl Inner {
 
     pub(super) async fn safe_to_stop(&self) -> SafeToStop {
         let own = self.id();
-        let view = match self.cluster_view().await {
+        let (view, linkage) = futures::future::join(self.cluster_view(), self.linkage()).await;
+        let view = match view {
             Ok(view) => view,
             // In no cluster yet: nobody needs it.
             Err(_) if own == 0 => return SafeToStop { safe: true, reason: String::new() },
@@ -306,6 +307,21 @@ impl Inner {
                 let reason = format!(
                     "shard {} would lose its majority: {others} of its other mirrors are in sync, {majority} are needed",
                     shard.id
+                );
+                return SafeToStop { safe: false, reason };
+            }
+        }
+        // Mirrors are in sync with their leader, which may be the only one that reaches them all.
+        for shard in &view.shards {
+            let unlinked = linkage.unlinked_without(own, shard);
+            if !unlinked.is_empty() {
+                let nodes = view.nodes.iter().filter(|node| unlinked.contains(&node.id));
+                let brokers: Vec<String> = nodes.map(|node| node.ordinal.to_string()).collect();
+                let reason = format!(
+                    "shard {} would lose its majority: links between its other mirrors, on brokers {}, are broken or \
+                     slow; mend the network between these, or restart one of them",
+                    shard.id,
+                    brokers.join(" and ")
                 );
                 return SafeToStop { safe: false, reason };
             }

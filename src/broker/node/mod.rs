@@ -25,6 +25,7 @@
 //! | `leaders.rs` | who leads what, and what follows when that changes |
 //! | `memory_alarm.rs` | whether this node takes too much memory for publishers to go on |
 //! | `reach.rs` | with which nodes this one is linked both ways |
+//! | `linkage.rs` | which other nodes are linked with each other, and whether they can do without this one |
 //! | `succession.rs` | to whom leadership goes |
 //! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
 //! | `willingness.rs` | whether this node takes leadership |
@@ -80,6 +81,7 @@ mod late;
 mod leaders;
 mod left_behind;
 mod level;
+mod linkage;
 mod log_answers;
 mod logs;
 #[cfg(feature = "simulation")]

@@ -13,6 +13,7 @@ use futures::future::join_all;
 use super::{
     Inner,
     hand_backs::{HandBack, HandBacks},
+    linkage::Linkage,
 };
 use crate::{
     catalogue::ShardRecord,
@@ -284,6 +285,16 @@ impl Inner {
         }
         let answers = join_all(questions).await;
         answers.into_iter().flatten().flat_map(|answer| answer.linked).filter(|node| missed.contains(node)).collect()
+    }
+
+    /// With whom this node is linked, and each other one that tells it.
+    pub(super) async fn linkage(&self) -> Linkage {
+        let mut questions = Vec::new();
+        for (node, _) in self.links.peers() {
+            questions.push(async move { self.ask_linked(node).await.map(|answer| (node, answer.linked)) });
+        }
+        let told = join_all(questions).await;
+        Linkage::new(told.into_iter().flatten().chain([(self.id(), self.linked())]))
     }
 
     /// Asks over the lane that a hand-over takes too: that of calls may be the one that has failed.

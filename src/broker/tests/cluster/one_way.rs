@@ -1,5 +1,6 @@
 //! Brokers of which one can connect to the other, and not the other way round.
 
+use ferrymq_broker::SafeToStop;
 use ferrymq_core::LogDeclaration;
 use tokio::sync::watch;
 
@@ -126,4 +127,29 @@ async fn a_log_is_read_at_a_broker_that_its_leader_cannot_connect_to() {
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_broker_between_two_that_are_not_linked_is_not_safe_to_stop() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let (cut, links) = watch::channel(None);
+        Box::pin(cluster.restart_with_links(cluster.settings(0), None, links)).await;
+        cluster.all_healthy().await;
+
+        cut.send_replace(Some(cluster.ports[1]));
+        until_said(cluster.node(2), |said| !said.safe && said.reason.contains("brokers 0 and 1")).await;
+        until_said(cluster.node(1), |said| said.safe).await;
+
+        cut.send_replace(None);
+        until_said(cluster.node(2), |said| said.safe).await;
+    })
+    .await;
+}
+
+/// Waits until a node says something of whether it may stop.
+async fn until_said(node: &Node, holds: impl Fn(&SafeToStop) -> bool) {
+    while !holds(&node.safe_to_stop().await) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
