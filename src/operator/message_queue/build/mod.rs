@@ -93,11 +93,9 @@ pub(crate) fn objects(
         objects.push(Object::new(Kind::Service, name, &service)?);
     }
     if let Some(policy) = &cluster.network_policy {
-        let mut let_in = led_to.clone();
-        if let Some(held) = widening::held(&led_to.listeners, &objects, observed) {
-            let_in.listeners = held;
-        }
-        let policy = network_policy::network_policy(&let_in, policy, plan.operator_namespace.as_deref());
+        let held = widening::held(&led_to.listeners, &objects, observed);
+        let let_in = held.as_deref().unwrap_or(led_to.listeners.as_slice());
+        let policy = network_policy::network_policy(led_to, let_in, policy, plan.operator_namespace.as_deref());
         // Before the Services of exposed listeners, which wait for it.
         objects.insert(before_exposed, Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
     }
