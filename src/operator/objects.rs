@@ -131,18 +131,24 @@ pub(crate) fn is_there(wanted: &Value, there: &Value) -> bool {
     Compared::AsWritten.is_there(wanted, there)
 }
 
-/// What texts are compared as: that depends on the field that they are in.
+/// What texts and lists are compared as: that depends on the field that they are in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compared {
     AsWritten,
     /// The API server writes them in its own way.
     AsQuantities,
+    /// As written, and a list may have more items, in any order: others add theirs, and applying leaves them.
+    AmongOthers,
 }
 
 impl Compared {
     /// What those are compared as that are in a field of this name.
     pub(crate) fn below(self, field: &str) -> Self {
-        if QUANTITIES.contains(&field) { Self::AsQuantities } else { self }
+        match field {
+            "ownerReferences" => Self::AmongOthers,
+            _ if QUANTITIES.contains(&field) => Self::AsQuantities,
+            _ => self,
+        }
     }
 
     /// Whether all that is wanted is there, as [`is_there`] has it.
@@ -152,6 +158,9 @@ impl Compared {
                 Some(there) => self.below(key).is_there(wanted, there),
                 None => is_nothing(wanted),
             }),
+            (Value::Array(wanted), Value::Array(there)) if self == Self::AmongOthers => {
+                wanted.iter().all(|wanted| there.iter().any(|there| self.is_there(wanted, there)))
+            }
             (Value::Array(wanted), Value::Array(there)) => {
                 let mut pairs = wanted.iter().zip(there);
                 wanted.len() == there.len() && pairs.all(|(wanted, there)| self.is_there(wanted, there))
@@ -308,6 +317,15 @@ mod tests {
         assert!(!is_there(&wanted, &json!({"spec": {"ports": [{"port": 2}]}})));
         assert!(!is_there(&wanted, &json!({"spec": {"ports": [{"port": 1}, {"port": 2}]}})));
         assert!(!is_there(&wanted, &json!({"spec": {}})));
+    }
+
+    #[test]
+    fn a_second_owner_is_no_difference_and_another_one_is() {
+        let owned = |owners: Value| json!({"metadata": {"ownerReferences": owners}});
+        let wanted = owned(json!([{"uid": "ours", "controller": true}]));
+        assert!(is_there(&wanted, &owned(json!([{"uid": "theirs"}, {"uid": "ours", "controller": true}]))));
+        assert!(!is_there(&wanted, &owned(json!([{"uid": "theirs", "controller": true}, {"uid": "ours"}]))));
+        assert!(!is_there(&wanted, &owned(json!([]))));
     }
 
     #[test]
