@@ -168,7 +168,7 @@ fn of_ports(cluster: &Cluster, template: &PodTemplateSpec, observed: &Observed) 
         let mut ports = led_to.into_iter().flatten();
         ports.any(|port| port["name"] == name && port["appProtocol"] == "amqps")
     };
-    let containers = template.spec.iter().flat_map(|spec| &spec.containers);
+    let containers = template.spec.iter().flat_map(|spec| &spec.containers).filter(|it| it.name == "broker");
     let ports = containers.flat_map(|container| container.ports.iter().flatten());
     let listener = |port: &ContainerPort| {
         let name = port.name.as_deref().filter(|name| !OWN_PORTS.contains(name))?;
@@ -306,6 +306,17 @@ mod tests {
         let names = |pods| led(renamed, false, &with_listeners(pods)).into_iter().map(|(name, _)| name);
         assert_eq!(names([old, old, old]).collect::<Vec<_>>(), ["amqp"]);
         assert_eq!(names([old, old, new]).collect::<Vec<_>>(), ["clients"]);
+    }
+
+    #[test]
+    fn the_port_of_a_sidecar_is_no_listener() {
+        let containers = json!([
+            {"name": "proxy", "ports": [{"name": "proxy", "containerPort": 15_000}]},
+            {"name": "broker", "ports": [{"name": "amqp", "containerPort": 5672}]},
+        ]);
+        let template = serde_json::from_value(json!({"spec": {"containers": containers}})).unwrap();
+        let led = of_ports(&cluster(BEFORE), &template, &Observed::default());
+        assert_eq!(led.iter().map(|listener| listener.port).collect::<Vec<_>>(), [5672]);
     }
 
     #[test]
