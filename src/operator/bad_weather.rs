@@ -1,6 +1,7 @@
 //! Bad weather, in simulated time: an API server that is slow, fails, refuses or is gone, under the operator as it runs.
 //! Each call is counted: an hour of any of it costs little more than one attempt a minute.
 
+mod admitted;
 mod api_server;
 mod late_watches;
 mod neighbours;

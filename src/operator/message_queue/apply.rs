@@ -12,13 +12,14 @@ use crate::{
     context::Context,
     error::ReconcileError,
     message_queue::{
+        admitted::Admitted,
         dereference::Observed,
         stale_keys, strays,
         trouble::Trouble,
         widening::{has_fewer_peers, is_ahead_of_policy, lets_more_in},
     },
     names::{self, FIELD_MANAGER},
-    objects::{Kind, Object, difference, fingerprint, is_there, other_writers},
+    objects::{Kind, Object, controller, difference, fingerprint, is_there, other_writers},
 };
 
 /// How often the same object is written as the same before it counts as written in vain.
@@ -228,6 +229,14 @@ async fn put(
             let applied = serde_json::to_value(applied)
                 .map_err(|source| ReconcileError::Malformed { what: object.title(), source })?;
             stale_keys::take_out(&api, &object.name, &applied, &object.value).await.map_err(failed)?;
+            Ok(true)
+        }
+        Ok(applied) if object.kind == Kind::StatefulSet => {
+            let answer = serde_json::to_value(&applied)
+                .map_err(|source| ReconcileError::Malformed { what: object.title(), source })?;
+            if let Some((cluster, admitted)) = controller(&applied).zip(Admitted::of(&object.value, &answer)) {
+                context.remembered.keep_admitted(&cluster.uid, admitted, &context.clusters);
+            }
             Ok(true)
         }
         Ok(_) => Ok(true),

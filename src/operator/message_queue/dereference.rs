@@ -56,7 +56,7 @@ pub(crate) struct Observed {
     pub(crate) resource: Option<MessageQueue>,
     /// What Kubernetes has is from a snapshot, and was not read for this reconcile.
     pub(crate) is_kept: bool,
-    /// Objects of the names that the cluster's have.
+    /// Objects of the names that the cluster's have; the StatefulSet without what admission did to its template (`admitted.rs`).
     pub(crate) objects: BTreeMap<(Kind, String), DynamicObject>,
     pub(crate) stateful_set: Option<StatefulSet>,
     /// The Secret that the spec names for the listeners, or that cert-manager makes for them.
@@ -231,6 +231,11 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         surplus::read(context, resource, &wanted),
         given_certificate(context, &namespace, resource)
     )?;
+    let uid = resource.uid().unwrap_or_default();
+    let set = objects.get_mut(&(Kind::StatefulSet, names::stateful_set(&name)));
+    if let Some((set, admitted)) = set.zip(context.remembered.admitted(&uid)) {
+        admitted.show_as_written(set);
+    }
     let stateful_set: Option<StatefulSet> = typed(&objects, Kind::StatefulSet, &names::stateful_set(&name))?;
     let lost_authorities = lost_authorities(resource, &objects, context)?;
     let credentials = remembered_credentials(resource, &objects, &lost_authorities, context)?;
@@ -246,7 +251,6 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     let zones = zones(context, resource, &pods).await;
     let addresses = addresses(context, resource, &pods).await;
     let (machines, lost_volumes) = machines(context, &pods, &claims).await;
-    let uid = resource.uid().unwrap_or_default();
     let mut observed = Observed {
         resource: Some(current),
         objects,

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod act;
+mod admitted;
 pub(crate) mod apply;
 pub(crate) mod archive_claims;
 pub(crate) mod archive_mark;

@@ -1,6 +1,6 @@
 //! The names, passwords and authorities that clusters have, and what their pods are made of: a Secret or ConfigMap that somebody
 //! deletes is put back as it was, so that brokers and clients notice nothing. Known only as long as this operator runs.
-//! So is since when a pod is missing, which Kubernetes does not say.
+//! So is since when a pod is missing, which Kubernetes does not say, and what admission made of their template.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Secret;
 use tokio::time::Instant;
 
 use crate::{
-    message_queue::{dereference::Credentials, plan::COMES_BACK_WITHIN, recipe::Recipe},
+    message_queue::{admitted::Admitted, dereference::Credentials, plan::COMES_BACK_WITHIN, recipe::Recipe},
     watched::Resources,
 };
 
@@ -26,6 +26,7 @@ struct OfCluster {
     /// By the name of their Secret.
     authorities: BTreeMap<String, Secret>,
     recipe: Option<Recipe>,
+    admitted: Option<Admitted>,
     /// Since when pods are missing, by ordinal.
     missing: BTreeMap<u32, Instant>,
 }
@@ -49,6 +50,16 @@ impl Remembered {
     /// A cluster's ConfigMap has this.
     pub(crate) fn keep_recipe(&self, uid: &str, recipe: Recipe, clusters: &Resources<MessageQueue>) {
         self.change(uid, clusters, |of_cluster| of_cluster.recipe = Some(recipe));
+    }
+
+    /// The last write of a cluster's StatefulSet in which admission changed the template.
+    pub(super) fn admitted(&self, uid: &str) -> Option<Admitted> {
+        self.all().get(uid)?.admitted.clone()
+    }
+
+    /// A cluster's StatefulSet was written so.
+    pub(super) fn keep_admitted(&self, uid: &str, admitted: Admitted, clusters: &Resources<MessageQueue>) {
+        self.change(uid, clusters, |of_cluster| of_cluster.admitted = Some(admitted));
     }
 
     /// A cluster has these in its Secrets.
