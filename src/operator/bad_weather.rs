@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::{
-    controllers::controllers, fixture::settings, lease::Election, metrics::Metrics, run::Clients,
-    settings::LeaseSettings,
+    controllers::controllers, fixture::settings, lease::Election, metrics::Metrics, names::ASKED_SIZE_ANNOTATION,
+    run::Clients, settings::LeaseSettings,
 };
 use api_server::{ApiServer, Weather};
 
@@ -387,8 +387,28 @@ async fn a_volume_that_cannot_grow_keeps_no_other_one_from_growing() {
         sleep(MINUTE).await;
         let claim = server.object("persistentvolumeclaims/data-orders-1").unwrap();
         assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1Gi");
+        assert_eq!(claim["metadata"]["annotations"][ASKED_SIZE_ANNOTATION], "1Gi");
         let (_, _, sentence) = says(&server, ConditionType::Stalled);
         assert!(sentence.contains("data-orders-0 cannot grow to 1Gi"), "{sentence}");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_without_a_note_gets_one_of_the_size_of_the_spec() {
+    let server = ApiServer::new(Weather::Fine);
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data-orders-0", "namespace": "shop", "uid": "c"},
+        "spec": {"resources": {"requests": {"storage": "5Gi"}}},
+        "status": {"phase": "Bound", "capacity": {"storage": "5Gi"}},
+    });
+    server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0", claim);
+    server.keep_formed(|_| {});
+    under(&server, async {
+        sleep(2 * MINUTE).await;
+        let claim = server.object("persistentvolumeclaims/data-orders-0").unwrap();
+        assert_eq!(claim["metadata"]["annotations"][ASKED_SIZE_ANNOTATION], "1073741824");
     })
     .await;
 }

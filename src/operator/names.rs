@@ -69,6 +69,9 @@ pub(crate) const EMPTIED_ANNOTATION: &str = "ferrymq.io/emptied";
 /// On a StatefulSet's template of claims, and so on these: it was made while volumes were larger than was asked for.
 pub(crate) const SHRINKS_ANNOTATION: &str = "ferrymq.io/made-to-shrink";
 
+/// On a claim, and on the template of claims: the size that the operator has asked of it, as a quantity.
+pub(crate) const ASKED_SIZE_ANNOTATION: &str = "ferrymq.io/asked-size";
+
 /// On a broker's pod: the file that it starts with.
 pub(crate) const CONFIG_ANNOTATION: &str = "ferrymq.io/configuration";
 

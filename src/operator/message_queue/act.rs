@@ -17,7 +17,7 @@ use crate::{
     error::{ReconcileError, chain},
     links::{admin_client, secret_text},
     message_queue::{
-        backups,
+        asked_size, backups,
         dereference::{Credentials, Observed},
         eviction::{delete, evict, is_for_another},
         forming::Forming,
@@ -150,6 +150,7 @@ pub(crate) async fn look_after(
     let own = own_serving(resource, observed);
     done.setback = unlabelled::label(cluster, &own, observed, context).await.or(done.setback.take());
     done.setback = reclaim::take(resource, observed, context).await.or(done.setback.take());
+    done.setback = asked_size::note(cluster, observed, context).await.or(done.setback.take());
     volumes::grow(resource, cluster, observed, context, done).await;
     if matches!(plan.forming, Forming::Finish | Forming::Done) {
         let backups = backups::carry_out(resource, cluster, observed, Timestamp::now(), context);

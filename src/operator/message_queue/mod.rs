@@ -6,6 +6,7 @@ mod admitted;
 pub(crate) mod apply;
 pub(crate) mod archive_claims;
 pub(crate) mod archive_mark;
+mod asked_size;
 mod backup_reads;
 mod backups;
 mod broker_reads;

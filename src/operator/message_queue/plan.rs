@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
-        archive_claims,
+        archive_claims, asked_size,
         build::input,
         certificates::{self, Certificates},
         dereference::Observed,
@@ -58,7 +58,7 @@ pub(crate) struct Plan {
     pub(crate) kept_claims: Option<Vec<PersistentVolumeClaim>>,
     /// How big the volumes of new ones are.
     pub(crate) volume_size: String,
-    /// There are larger ones.
+    /// Larger ones are to be replaced.
     pub(crate) shrinks: bool,
     /// The restarts that are to come.
     pub(crate) update: Option<Update>,
@@ -212,7 +212,7 @@ pub(crate) fn next(
         trial,
         listeners,
         kept_claims: live.and_then(|set| set.spec.as_ref()?.volume_claim_templates.clone()),
-        shrinks: !volumes::too_large(&size, observed).is_empty(),
+        shrinks: !asked_size::lowered(&size, observed).is_empty(),
         volume_size: size.text,
         update,
         overdue,

@@ -174,7 +174,8 @@ mod tests {
         for (ordinal, zone) in (0_u32..).zip(zones.chars()) {
             let zone = (zone != '-').then(|| zone.to_string());
             seen.nodes.push(NodeView { id: u64::from(ordinal) + 1, ordinal, zone, ..pattern.clone() });
-            let claim = json!({"metadata": {}, "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+            let claim = json!({"metadata": {"annotations": {crate::names::ASKED_SIZE_ANNOTATION: "2Gi"}},
+                "spec": {"resources": {"requests": {"storage": "2Gi"}}},
                 "status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}});
             observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());
             let disk = Some(DiskUse { used_bytes: (20 * percent) << 20, capacity_bytes: 2000 << 20 });

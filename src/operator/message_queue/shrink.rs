@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 
 use ferrymq_admin_api::{ClusterStatus, DiskUse};
 use ferrymq_api::Cluster;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
     message_queue::{
+        asked_size,
         dereference::Observed,
         room,
         scale::{Step, is_emptied, most_mirrors, pods_for, take_out},
         trial::CLAIM_GOES,
-        volumes::{self, Size},
+        volumes::{self, Size, template},
     },
     names,
 };
@@ -44,7 +44,7 @@ pub(crate) fn next(
         return Some((wanted.max(needed), step));
     }
     let size = volumes::wanted(cluster, observed);
-    let mut large = volumes::too_large(&size, observed);
+    let mut large = asked_size::lowered(&size, observed);
     large.retain(|ordinal| *ordinal < wanted && members.contains(ordinal));
     if large.is_empty() {
         return None;
@@ -62,6 +62,11 @@ pub(crate) fn next(
     }
     // New claims are made by the StatefulSet's template.
     if template_size(observed).is_some_and(|template| template != size.bytes) {
+        // Of a claim without a note, only this template tells that more was asked for.
+        if large.iter().any(|ordinal| observed.claims.get(ordinal).and_then(asked_size::noted).is_none()) {
+            let why = format!("{} wait until their size is noted on them", volumes_of(cluster, &large));
+            return Some((wanted, Step::Await(why)));
+        }
         return Some((wanted, Step::Retemplate));
     }
     // One that was to go is the help that is needed: it goes afterwards. One that does not answer is none: it goes now, as in
@@ -124,11 +129,6 @@ pub(super) fn is_template_left_over(cluster: &Cluster, observed: &Observed) -> b
         && template_size(observed).is_some_and(|size| size < volumes::wanted(cluster, observed).bytes)
 }
 
-/// What the StatefulSet makes claims of.
-fn template(observed: &Observed) -> Option<&PersistentVolumeClaim> {
-    observed.stateful_set.as_ref()?.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
-}
-
 fn template_size(observed: &Observed) -> Option<u64> {
     volumes::requested(template(observed)?)
 }
@@ -182,7 +182,7 @@ fn no_room_meanwhile(
 /// How far it is, as a sentence.
 pub(crate) fn progress(cluster: &Cluster, observed: &Observed) -> Option<String> {
     let size = volumes::wanted(cluster, observed);
-    let mut large = volumes::too_large(&size, observed);
+    let mut large = asked_size::lowered(&size, observed);
     large.retain(|ordinal| *ordinal < cluster.replicas);
     (!large.is_empty()).then(|| {
         format!(

@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::{
     message_queue::{
         act::Done,
-        archive_claims, backups,
+        archive_claims, asked_size, backups,
         dereference::Observed,
         endpoints,
         forming::{self, Forming},
@@ -327,7 +327,8 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
     if let Some(fills) = volumes::fills(cluster, observed) {
         return verdict(kind, false, Reason::VolumeFills, fills);
     }
-    verdict(kind, true, Reason::VolumesBound, format!("all {bound} volumes are bound"))
+    let besides = asked_size::enlarged(cluster, observed).map(|enlarged| format!("; {enlarged}")).unwrap_or_default();
+    verdict(kind, true, Reason::VolumesBound, format!("all {bound} volumes are bound{besides}"))
 }
 
 /// Whatever else is said of volumes, it does not hide that one fills. That comes first, as the rest may end with a command.

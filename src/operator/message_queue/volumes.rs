@@ -17,7 +17,8 @@ use crate::{
     context::Context,
     error::ReconcileError,
     message_queue::{act::Done, dereference::Observed},
-    names, quantity,
+    names::{self, ASKED_SIZE_ANNOTATION},
+    quantity,
 };
 
 /// A disk that is as full as that, of a hundred, is told of; with `autoGrow` its volume grows.
@@ -56,6 +57,11 @@ impl Size {
         let mebi = bytes.div_ceil(MEBI);
         let text = if mebi.is_multiple_of(1024) { format!("{}Gi", mebi / 1024) } else { format!("{mebi}Mi") };
         Self { bytes: mebi.saturating_mul(MEBI), text }
+    }
+
+    /// Whether so many bytes are more. The rest of a MiB is not, which a volume has that grew by itself to a limit like `100G`.
+    pub(super) fn is_exceeded_by(&self, bytes: u64) -> bool {
+        bytes > Self::of(self.bytes).bytes
     }
 }
 
@@ -187,10 +193,9 @@ pub(crate) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 
 /// Brokers whose volumes are larger than they should be, as more was asked for and is there. One that was only asked to grow
 /// is what it was; and one that was made larger than was asked for (clouds make whole GiB, and a disk is as large as it is) would
-/// be followed by another such. Nor is one replaced for the rest of a MiB, which it has where it grew by itself to a limit like `100G`.
+/// be followed by another such. Which of these are replaced depends on who asked: see `asked_size.rs`.
 pub(crate) fn too_large(wanted: &Size, observed: &Observed) -> Vec<u32> {
-    let most = Size::of(wanted.bytes).bytes;
-    let is_more = |size: u64| size > most;
+    let is_more = |size: u64| wanted.is_exceeded_by(size);
     let is_large = |claim| requested(claim).is_some_and(is_more) && capacity(claim).is_none_or(is_more);
     let large = observed.claims.iter().filter(|(_, claim)| is_large(claim));
     large.map(|(ordinal, _)| *ordinal).collect()
@@ -208,6 +213,11 @@ fn smaller(wanted: &Size, observed: &Observed, size: impl Fn(&PersistentVolumeCl
     let claims = observed.claims.iter().filter(|(_, claim)| claim.metadata.deletion_timestamp.is_none());
     let small = claims.filter(|(_, claim)| size(claim).is_some_and(|size| size < wanted.bytes));
     small.map(|(ordinal, _)| *ordinal).collect()
+}
+
+/// What the StatefulSet makes claims of.
+pub(super) fn template(observed: &Observed) -> Option<&PersistentVolumeClaim> {
+    observed.stateful_set.as_ref()?.spec.as_ref()?.volume_claim_templates.as_ref()?.first()
 }
 
 pub(super) fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
@@ -236,7 +246,8 @@ pub(crate) async fn grow(
     let size = &wanted.text;
     for ordinal in too_small(&wanted, observed) {
         let Some(name) = observed.claims.get(&ordinal).map(ResourceExt::name_any) else { continue };
-        let more = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        let more = json!({"metadata": {"annotations": {ASKED_SIZE_ANNOTATION: size}},
+            "spec": {"resources": {"requests": {"storage": size}}}});
         let telling = async {
             match claims.patch(&name, &PatchParams::default(), &Patch::Merge(&more)).await {
                 Ok(_) => {

@@ -215,6 +215,7 @@ mod tests {
         observed.pods.insert(3, serde_json::from_value(pod).unwrap());
         for claim in observed.claims.values_mut() {
             claim.spec = serde_json::from_value(json!({"resources": {"requests": {"storage": "2Gi"}}})).unwrap();
+            claim.metadata.annotations = Some([(crate::names::ASKED_SIZE_ANNOTATION.into(), "2Gi".into())].into());
         }
         assert_eq!(evictable(THREE, &observed), Some(IntOrString::Int(2)), "of four, one is missing already");
         let set_back = "{replicas: 3, storage: {size: 2Gi}}";

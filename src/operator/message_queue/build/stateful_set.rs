@@ -68,13 +68,13 @@ fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
 }
 
 fn claim(cluster: &Cluster, plan: &Plan) -> PersistentVolumeClaim {
+    let mut annotations = BTreeMap::from([(names::ASKED_SIZE_ANNOTATION.to_owned(), plan.volume_size.clone())]);
+    annotations.extend(plan.shrinks.then(|| (names::SHRINKS_ANNOTATION.to_owned(), "true".to_owned())));
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some("data".to_owned()),
             labels: Some(names::labels(cluster)),
-            annotations: plan
-                .shrinks
-                .then(|| BTreeMap::from([(names::SHRINKS_ANNOTATION.to_owned(), "true".to_owned())])),
+            annotations: Some(annotations),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
@@ -128,6 +128,7 @@ mod tests {
         assert_eq!(spec.pod_management_policy.as_deref(), Some("Parallel"));
         assert_eq!(spec.service_name.as_deref(), Some("orders-nodes"));
         let claims = spec.volume_claim_templates.unwrap();
+        assert_eq!(claims[0].metadata.annotations.as_ref().unwrap()[names::ASKED_SIZE_ANNOTATION], "20Gi");
         let claim = claims.first().and_then(|claim| claim.spec.as_ref()).unwrap();
         assert_eq!(claim.storage_class_name.as_deref(), Some("fast"));
     }

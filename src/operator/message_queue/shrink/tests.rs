@@ -5,7 +5,7 @@ use super::*;
 use crate::{
     fixture::{cluster, resource, rolling, settings, shard, view},
     message_queue::{build, certificates, dereference::Said, plan, scale::decide},
-    names::EMPTIED_ANNOTATION,
+    names::{ASKED_SIZE_ANNOTATION, EMPTIED_ANNOTATION},
     objects::Kind,
 };
 
@@ -14,7 +14,10 @@ fn smaller() -> Cluster {
 }
 
 fn claim(observed: &mut Observed, ordinal: u32, size: &str, emptied: bool) {
-    let annotations = if emptied { json!({EMPTIED_ANNOTATION: "c"}) } else { json!({}) };
+    let mut annotations = json!({ASKED_SIZE_ANNOTATION: size});
+    if emptied {
+        annotations[EMPTIED_ANNOTATION] = json!("c");
+    }
     let claim = json!({"metadata": {"name": format!("data-orders-{ordinal}"), "annotations": annotations},
         "spec": {"resources": {"requests": {"storage": size}}},
         "status": {"phase": "Bound", "capacity": {"storage": size}}});
@@ -324,7 +327,7 @@ fn volumes_that_never_grew_are_not_replaced_when_the_size_is_set_back() {
     let mut observed = observed("1Gi", &THREE);
     // The storage did not have as much: the claims still ask for it, and the volumes are what they were.
     for ordinal in 0..3 {
-        let claim = json!({"metadata": {"name": format!("data-orders-{ordinal}")},
+        let claim = json!({"metadata": {"annotations": {ASKED_SIZE_ANNOTATION: "4Ti"}},
             "spec": {"resources": {"requests": {"storage": "4Ti"}}},
             "status": {"phase": "Bound", "capacity": {"storage": "1Gi"}}});
         observed.claims.insert(ordinal, serde_json::from_value(claim).unwrap());

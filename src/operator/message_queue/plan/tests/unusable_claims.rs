@@ -54,7 +54,8 @@ fn no_broker_is_emptied_for_a_smaller_volume_whose_new_pod_would_lack_the_claim_
     let step = |claim: Option<Unusable>| {
         let mut observed = serving(ARCHIVED, "new", claim);
         observed.view = Some(view(vec![shard(1, &[1], &[1])]));
-        let large = json!({"metadata": {}, "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+        let large = json!({"metadata": {"annotations": {crate::names::ASKED_SIZE_ANNOTATION: "2Gi"}},
+            "spec": {"resources": {"requests": {"storage": "2Gi"}}},
             "status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}});
         observed.claims.insert(2, serde_json::from_value(large).unwrap());
         next_of(ARCHIVED, &observed, "ferrymq:1").scale.step
