@@ -6,8 +6,12 @@ use ferrymq_api::{CertificateSource, Cluster, Reason};
 use ferrymq_tls::{CA_FILE, CERTIFICATE_FILE, Files, Identity, IdentityError, KEY_FILE};
 use k8s_openapi::jiff::Timestamp;
 
-use super::{Decision, client_secret, cluster_names, data, is_foreign, wanted_clients};
-use crate::{message_queue::dereference::Observed, names, objects::Kind};
+use super::{Decision, client_secret, cluster_names, data, is_foreign, not_controlled, wanted_clients};
+use crate::{
+    message_queue::dereference::Observed,
+    names,
+    objects::{Kind, controller},
+};
 
 /// What the condition says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,13 +49,13 @@ pub(super) fn judge(
         return wrong;
     }
     if internal.is_none() {
-        return withheld(&names::internal_authority(&cluster.name));
+        return withheld(cluster, observed, &names::internal_authority(&cluster.name));
     }
     if is_foreign(cluster, observed, now) {
-        return withheld(&names::client_certificate(&cluster.name));
+        return withheld(cluster, observed, &names::client_certificate(&cluster.name));
     }
     if clients.is_none() && wanted_clients(cluster).is_some() {
-        return withheld(&names::client_authority(&cluster.name));
+        return withheld(cluster, observed, &names::client_authority(&cluster.name));
     }
     let decisions = || internal.into_iter().chain(clients);
     if decisions().any(Decision::makes) {
@@ -109,10 +113,25 @@ fn of_given(
 }
 
 /// Whether it stalls is said with the Secret itself, which may be about to go.
-fn withheld(name: &str) -> Judged {
+fn withheld(cluster: &Cluster, observed: &Observed, name: &str) -> Judged {
+    let secret = not_controlled(cluster, observed, name);
+    let advice = match secret.as_ref().and_then(controller) {
+        None => "delete it, and the operator makes its own".to_owned(),
+        Some(owner) if owner.kind == "MessageQueue" && owner.name == cluster.name => {
+            "it is of an earlier MessageQueue of this name, and goes with that".to_owned()
+        }
+        // Such as `orders`, whose brokers' Secrets have the names of those for the clients of `orders-internal`.
+        Some(owner) => {
+            let way_out = if name == names::internal_authority(&cluster.name) {
+                "have that one do without this name, as docs/troubleshooting.md says for NameTaken"
+            } else {
+                "set spec.tls.mode to Secret or CertManager, which do without this name"
+            };
+            format!("it belongs to {} {}, which may need it: leave it there, and {way_out}", owner.kind, owner.name)
+        }
+    };
     let message = format!(
-        "Secret {name} is not this MessageQueue's, and no certificate is made or renewed with what is in it; delete it, and the \
-         operator makes its own"
+        "Secret {name} is not this MessageQueue's, and no certificate is made or renewed with what is in it; {advice}"
     );
     Judged::wrong(Reason::NameTaken, false, message)
 }

@@ -266,6 +266,26 @@ fn an_authority_that_has_lost_its_owner_signs_until_it_is_due_and_nothing_is_mad
     assert_eq!(operated.judged().reason, Reason::NameTaken);
 }
 
+#[test]
+fn nobody_is_told_to_delete_a_secret_of_another_cluster() {
+    for (name, way_out) in
+        [("orders-ca", "spec.tls.mode"), ("orders-tls", "spec.tls.mode"), ("orders-internal-ca", "troubleshooting.md")]
+    {
+        let said = |owners: serde_json::Value| {
+            let mut operated = Operated::new(TLS);
+            let secret =
+                json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "ownerReferences": owners}});
+            operated.observed.objects.insert((Kind::Secret, name.to_owned()), serde_json::from_value(secret).unwrap());
+            operated.judged().message
+        };
+        let message = said(json!([{"apiVersion": "ferrymq.io/v1alpha1", "kind": "MessageQueue", "name": "other",
+            "uid": "of-the-other", "controller": true}]));
+        assert!(message.contains("MessageQueue other") && message.contains(way_out), "{message}");
+        assert!(!message.contains("delete"), "{message}");
+        assert!(said(json!([])).contains("delete it"), "{name}");
+    }
+}
+
 fn given(certificate: &str, key: &str) -> Secret {
     serde_json::from_value(json!({
         "metadata": {"name": "mine"},
