@@ -15,6 +15,7 @@ use crate::{
         endpoints,
         machines::{self, HOST_NAME, Machine, MachineState, OnLostMachine},
     },
+    names,
 };
 
 /// The zones of the machines that pods run on: what the label says that brokers are spread over. A machine that cannot be read
@@ -87,10 +88,18 @@ pub(crate) async fn machines(
     (machines.into_iter().flatten().collect(), lost.into_iter().flatten().collect())
 }
 
+/// The machines that a volume lies on, where it can be read. Whoever makes a claim may write anything for its name.
+async fn hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
+    if !names::is_plain(volume) {
+        return None;
+    }
+    let volume = Api::<PersistentVolume>::all(context.client.clone()).get_opt(volume).await.ok()??;
+    Some(machines::hosts(&volume))
+}
+
 /// The machines that a volume lies on, where none of them is there any more.
 async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
-    let volume = Api::<PersistentVolume>::all(context.client.clone()).get_opt(volume).await.ok()??;
-    let hosts = machines::hosts(&volume);
+    let hosts = hosts(context, volume).await?;
     if hosts.is_empty() {
         return None;
     }
@@ -138,6 +147,15 @@ mod tests {
                 }
             });
             assert_eq!(lost_hosts(&context, "data").await, lost.map(|host| vec![host.to_owned()]));
+        }
+    }
+
+    #[tokio::test]
+    async fn what_a_claim_calls_its_volume_leads_to_nothing_else() {
+        let context = answered(|_| json!({"metadata": {}, "spec": {}}));
+        assert_eq!(hosts(&context, "pvc-1").await, Some(Vec::new()));
+        for name in ["../nodes/worker", "data/status", "data?watch=true"] {
+            assert_eq!(hosts(&context, name).await, None, "{name}");
         }
     }
 
