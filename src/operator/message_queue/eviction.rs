@@ -1,6 +1,7 @@
 //! How the pod of a broker is taken away, which is made anew then: by an eviction, as `kubectl drain` does it. What the operator
 //! knows of the pods may be seconds old, and so may what whoever drains a machine knows: the API server compares both with the
-//! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always, unless the budget is shut.
+//! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always: where the budget keeps such
+//! a one from drains, as its volume could go with its machine, the operator deletes it.
 
 use k8s_openapi::{
     api::{core::v1::Pod, policy::v1::Eviction},
@@ -12,7 +13,11 @@ use kube::{
     core::Status,
 };
 
-use crate::message_queue::{build, dereference::Observed, restart};
+use crate::message_queue::{
+    build,
+    dereference::{Observed, is_ready},
+    restart,
+};
 
 /// The cause of a refusal by a budget, as `k8s.io/api/policy/v1` has it.
 const BUDGET: &str = "DisruptionBudget";
@@ -51,7 +56,7 @@ pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod) -> Result<Option<String>, 
             delete(pods, pod).await.map(|()| None)
         }
         Err(kube::Error::Api(status)) => match of_budget(&status) {
-            Some(why) => Ok(Some(why)),
+            Some(why) => Ok((!delete_unready(pods, pod).await?).then_some(why)),
             None => Err(kube::Error::Api(status)),
         },
         Err(error) => Err(error),
@@ -63,6 +68,21 @@ pub(crate) async fn delete(pods: &Api<Pod>, pod: &Pod) -> Result<(), kube::Error
     let preconditions = Preconditions { uid: pod.uid(), resource_version: None };
     let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
     pods.delete(&pod.name_any(), &parameters).await.map(|_| ())
+}
+
+/// Deletes a pod that is not ready, unless it has changed since it was read: it may be ready by now. Gives whether it goes. Else a
+/// broker that cannot start would never get what it can start with, as no budget is met without it.
+async fn delete_unready(pods: &Api<Pod>, pod: &Pod) -> Result<bool, kube::Error> {
+    if is_ready(pod) {
+        return Ok(false);
+    }
+    let preconditions = Preconditions { uid: pod.uid(), resource_version: pod.resource_version() };
+    let parameters = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::default() };
+    match pods.delete(&pod.name_any(), &parameters).await {
+        Ok(_) => Ok(true),
+        Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// What a budget says that does not allow something.
@@ -88,8 +108,16 @@ mod tests {
         objects::Kind,
     };
 
-    /// What becomes of an eviction that is answered so, and what was asked for, with which body.
-    async fn evicted(code: u16, answer: Value) -> (Result<Option<String>, kube::Error>, Vec<(String, Value)>) {
+    /// What becomes of an eviction, and what was asked for, with which body.
+    type Evicted = (Result<Option<String>, kube::Error>, Vec<(String, Value)>);
+
+    /// Of a pod that is ready, where its eviction is answered so.
+    async fn evicted(code: u16, answer: Value) -> Evicted {
+        evicted_as("True", code, answer, 200).await
+    }
+
+    /// Of a pod whose condition `Ready` says that, where its eviction and its deletion are answered so.
+    async fn evicted_as(ready: &str, code: u16, answer: Value, deletion: u16) -> Evicted {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&asked);
         let service = service_fn(move |request: Request<Body>| {
@@ -99,12 +127,14 @@ mod tests {
                 let body: Value = serde_json::from_slice(&body.collect().await?.to_bytes())?;
                 noted.lock().unwrap().push((format!("{} {}", parts.method, parts.uri.path()), body));
                 let is_eviction = parts.method == Method::POST;
-                let well = json!({"kind": "Status", "status": "Success"});
-                let (code, answer) = if is_eviction { (code, answer) } else { (200, well) };
+                let status = if deletion == 200 { "Success" } else { "Failure" };
+                let deleted = json!({"kind": "Status", "status": status, "code": deletion});
+                let (code, answer) = if is_eviction { (code, answer) } else { (deletion, deleted) };
                 Ok::<_, BoxError>(Response::builder().status(code).body(Full::new(Bytes::from(answer.to_string())))?)
             }
         });
-        let pod = json!({"metadata": {"name": "orders-2", "uid": "u"}});
+        let pod = json!({"metadata": {"name": "orders-2", "uid": "u", "resourceVersion": "7"},
+            "status": {"conditions": [{"type": "Ready", "status": ready}]}});
         let pods = Api::namespaced(Client::new(service, "shop"), "shop");
         let outcome = evict(&pods, &serde_json::from_value(pod).unwrap()).await;
         let asked = asked.lock().unwrap().clone();
@@ -145,6 +175,19 @@ mod tests {
         let (outcome, asked) = evicted(429, refusal(json!([{"reason": BUDGET, "message": told}]))).await;
         assert_eq!((outcome.unwrap().as_deref(), asked.len()), (Some(told), 1), "two brokers are away at once");
         assert!(evicted(429, refusal(json!([]))).await.0.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_broker_that_is_not_ready_is_restarted_though_no_drain_may_take_it() {
+        let refusal = json!({"kind": "Status", "status": "Failure", "code": 429,
+            "details": {"causes": [{"reason": BUDGET, "message": "not now"}]}});
+        let (outcome, asked) = evicted_as("False", 429, refusal.clone(), 200).await;
+        assert_eq!(outcome.unwrap(), None, "it never gets what it can start with");
+        let (what, body) = &asked[1];
+        assert_eq!(what, "DELETE /api/v1/namespaces/shop/pods/orders-2");
+        assert_eq!(body["preconditions"], json!({"uid": "u", "resourceVersion": "7"}));
+        let (outcome, _) = evicted_as("False", 429, refusal, 409).await;
+        assert_eq!(outcome.unwrap().as_deref(), Some("not now"), "it may be ready by now");
     }
 
     #[tokio::test]

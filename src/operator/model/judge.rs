@@ -10,7 +10,7 @@ use super::{
     api_server::Asked,
     brokers::Disk,
     kubernetes::{SET, image_of, is_good, is_ready, ordinal_of, revision_of},
-    objects::{is_going, uid},
+    objects::{is_changed_pod, is_going, uid},
     world::{Weather, World},
 };
 
@@ -101,6 +101,9 @@ impl World {
         let Some(object) = self.objects.get(&key).cloned() else { return };
         let meant = &asked.body()["preconditions"]["uid"];
         if !meant.is_null() && *meant != object["metadata"]["uid"] {
+            return;
+        }
+        if is_changed_pod(&key, &object, asked.body()) {
             return;
         }
         let machine = object["spec"]["nodeName"].as_str().unwrap_or_default();

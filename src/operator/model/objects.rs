@@ -48,6 +48,12 @@ pub(super) fn is_going(object: &Value) -> bool {
     !object["metadata"]["deletionTimestamp"].is_null()
 }
 
+/// Whether a deletion is meant for a pod as it was, and is not any more.
+pub(super) fn is_changed_pod(key: &str, object: &Value, options: &Value) -> bool {
+    let meant = &options["preconditions"]["resourceVersion"];
+    key.starts_with("pods/") && !meant.is_null() && *meant != object["metadata"]["resourceVersion"]
+}
+
 fn waits_for_somebody(object: &Value) -> bool {
     object["metadata"]["finalizers"].as_array().is_some_and(|finalizers| !finalizers.is_empty())
 }
@@ -161,6 +167,9 @@ impl Objects {
         let meant = &options["preconditions"]["uid"];
         if !meant.is_null() && *meant != object["metadata"]["uid"] {
             return Err(Refusal(409, format!("{key}: the uid in the precondition is of another object")));
+        }
+        if is_changed_pod(key, &object, options) {
+            return Err(Refusal(409, format!("{key}: it has changed since the version in the precondition")));
         }
         if options["propagationPolicy"] == "Orphan" {
             self.orphan(uid(&object));
