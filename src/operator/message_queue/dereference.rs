@@ -30,7 +30,7 @@ use crate::{
         broker_reads::{address, broker_container, brokers, view},
         certificates::was_made_for_clients,
         event_reads::events,
-        machine_reads::{addresses, machines, zones},
+        machine_reads::{addresses, machines, may_lie_on_machines, zones},
         machines::{Machine, OnLostMachine},
         recipe::{Recipe, can_be_recorded},
         scale::{led_to_while_stopped, pods_for},
@@ -85,6 +85,8 @@ pub(crate) struct Observed {
     pub(crate) machines: BTreeMap<u32, Machine>,
     /// Volumes that lay on machines that are gone, by ordinal.
     pub(crate) lost_volumes: BTreeMap<u32, OnLostMachine>,
+    /// A broker's volume lies on a machine, and can go with it; or it is not known of one.
+    pub(crate) volumes_on_machines: bool,
     /// Brokers that do not know the operator's token.
     pub(crate) strangers: Vec<u32>,
     /// What the brokers say of themselves, by ordinal; why not, where they do not.
@@ -251,6 +253,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     let zones = zones(context, resource, &pods).await;
     let addresses = addresses(context, resource, &pods).await;
     let (machines, lost_volumes) = machines(context, &pods, &claims).await;
+    let volumes_on_machines = may_lie_on_machines(context, &uid, &claims).await;
     let mut observed = Observed {
         resource: Some(current),
         objects,
@@ -267,6 +270,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         addresses,
         machines,
         lost_volumes,
+        volumes_on_machines,
         lost_authorities,
         ..Observed::default()
     };

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use ferrymq_api::MessageQueue;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::{Api, api::ListParams};
+use kube::{Api, ResourceExt, api::ListParams};
 
 use crate::{
     context::Context,
@@ -88,6 +88,32 @@ pub(crate) async fn machines(
     (machines.into_iter().flatten().collect(), lost.into_iter().flatten().collect())
 }
 
+/// Whether a volume of the cluster with this uid lies on a machine, or cannot be read and so may. Where a volume lies does not
+/// change: it is read until that is known, and then no more.
+pub(crate) async fn may_lie_on_machines(
+    context: &Context,
+    uid: &str,
+    claims: &BTreeMap<u32, PersistentVolumeClaim>,
+) -> bool {
+    let before = context.remembered.on_machines(uid);
+    let reads = claims.values().filter_map(|claim| {
+        let volume = claim.spec.as_ref()?.volume_name.clone().filter(|name| !name.is_empty())?;
+        let claim = claim.uid().unwrap_or_default();
+        let known = before.get(&claim).copied();
+        Some(async move {
+            let is_on_machine = match known {
+                Some(known) => known,
+                None => !hosts(context, &volume).await?.is_empty(),
+            };
+            Some((claim, is_on_machine))
+        })
+    });
+    let volumes: Vec<Option<(String, bool)>> = join_all(reads).await;
+    let all_stay = volumes.iter().all(|volume| matches!(volume, Some((_, false))));
+    context.remembered.keep_on_machines(uid, volumes.into_iter().flatten().collect(), &context.clusters);
+    !all_stay
+}
+
 /// The machines that a volume lies on, where it can be read. Whoever makes a claim may write anything for its name.
 async fn hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
     if !names::is_plain(volume) {
@@ -111,6 +137,11 @@ async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    };
+
     use kube::{Client, client::Body};
     use serde_json::{Value, json};
 
@@ -147,6 +178,32 @@ mod tests {
                 }
             });
             assert_eq!(lost_hosts(&context, "data").await, lost.map(|host| vec![host.to_owned()]));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_volume_may_lie_on_a_machine_until_it_is_read_which_is_done_once() {
+        for (volume, may_lie, reads) in
+            [(None, false, 1), (Some("remote"), false, 2), (Some("local"), true, 2), (Some("unreadable"), true, 3)]
+        {
+            let asked = Arc::new(AtomicUsize::new(0));
+            let counted = Arc::clone(&asked);
+            let context = answered(move |address| {
+                counted.fetch_add(1, Ordering::Relaxed);
+                let key = if address.contains("/local") { HOST_NAME } else { "topology.kubernetes.io/zone" };
+                let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": ["a"]}]});
+                let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+                if address.contains("/unreadable") { json!("no volume") } else { json!({"metadata": {}, "spec": spec}) }
+            });
+            let claim = |uid: &str, volume: Option<&str>| {
+                let claim = json!({"metadata": {"uid": uid}, "spec": {"volumeName": volume}});
+                serde_json::from_value::<PersistentVolumeClaim>(claim).unwrap()
+            };
+            let claims = BTreeMap::from([(0, claim("a", Some("first"))), (1, claim("b", volume))]);
+            for _ in 0..2 {
+                assert_eq!(may_lie_on_machines(&context, "uid", &claims).await, may_lie, "{volume:?}");
+            }
+            assert_eq!(asked.load(Ordering::Relaxed), reads, "{volume:?}");
         }
     }
 

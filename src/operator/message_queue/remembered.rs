@@ -1,6 +1,7 @@
 //! The names, passwords and authorities that clusters have, and what their pods are made of: a Secret or ConfigMap that somebody
 //! deletes is put back as it was, so that brokers and clients notice nothing. Known only as long as this operator runs.
-//! So is since when a pod is missing, which Kubernetes does not say, and what admission made of their template.
+//! So is since when a pod is missing, which Kubernetes does not say; what admission made of their template; and which volumes lie
+//! on machines, which is read once.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -29,6 +30,8 @@ struct OfCluster {
     admitted: Option<Admitted>,
     /// Since when pods are missing, by ordinal.
     missing: BTreeMap<u32, Instant>,
+    /// Whether volumes lie on machines, by the uid of their claim.
+    on_machines: BTreeMap<String, bool>,
 }
 
 impl Remembered {
@@ -45,6 +48,21 @@ impl Remembered {
     /// What a cluster's pods are made of, as its ConfigMap had it when that was read last.
     pub(crate) fn recipe(&self, uid: &str) -> Option<Recipe> {
         self.all().get(uid)?.recipe.clone()
+    }
+
+    /// Whether the volumes of a cluster lie on machines, by the uid of their claim, as far as they were read.
+    pub(crate) fn on_machines(&self, uid: &str) -> BTreeMap<String, bool> {
+        self.all().get(uid).map(|of_cluster| of_cluster.on_machines.clone()).unwrap_or_default()
+    }
+
+    /// This is known of the volumes that a cluster has now.
+    pub(crate) fn keep_on_machines(
+        &self,
+        uid: &str,
+        known: BTreeMap<String, bool>,
+        clusters: &Resources<MessageQueue>,
+    ) {
+        self.change(uid, clusters, |of_cluster| of_cluster.on_machines = known);
     }
 
     /// A cluster's ConfigMap has this.

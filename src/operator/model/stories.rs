@@ -1,6 +1,6 @@
 //! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused,
-//! one that is deleted just after it has grown, one that gets another image while no machine takes who is to help out, and one of
-//! which a second broker ends while the first tries a bad image.
+//! one that is deleted just after it has grown, one that gets another image while no machine takes who is to help out, one of
+//! which a second broker ends while the first tries a bad image, and one that is drained while no broker is ready.
 
 use std::time::Duration;
 
@@ -229,4 +229,27 @@ async fn an_operator_that_gives_a_bad_image_to_a_second_voter_is_found_out() {
     let broken = broken_by(&world, lose_a_broker_while_a_bad_image_is_tried(&world)).await;
     Flaw::set(None);
     assert!(broken.iter().any(|what| what.contains("cannot start with")), "{broken:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_drain_takes_a_broker_for_not_being_ready_whose_volume_lies_on_its_machine() {
+    for is_local in [true, false] {
+        let world = World::new(1, None);
+        lock(&world).local_volumes = is_local;
+        under(&world, async {
+            make_cluster(&world, "Retain").await;
+            {
+                let mut world = lock(&world);
+                let again = world.now() + 60_000;
+                for (_, pod) in world.objects.of("pods") {
+                    world.stop(uid(&pod));
+                    world.due.insert(uid(&pod).to_owned(), again);
+                }
+            }
+            pass(&world, MINUTE / 2).await;
+        })
+        .await;
+        let is_refused = lock(&world).evict("pods/orders-1", &json!({})).is_err();
+        assert_eq!(is_refused, is_local);
+    }
 }

@@ -1,7 +1,8 @@
 //! At most as many brokers may be evicted at once as leave every queue its majority; one in any case where all are well,
 //! because a machine that can never be drained costs more than a queue with a single mirror being away for a moment. A
-//! broker that is not ready may be evicted always: it serves nothing, and its volume stays. Where a volume does not stay, as
-//! somebody deleted it, and has what is nowhere else, none may go, ready or not.
+//! broker that is not ready may be evicted always where its volume stays: it serves nothing. One that lies on a machine may go
+//! with that, once it is drained, and the last copy of a queue is on a broker that is not ready: there the budget counts for all.
+//! Where somebody deleted a volume that has what is nowhere else, none may go, ready or not.
 //!
 //! Kubernetes counts pods that are ready, and a broker is ready long before it has all that it is to hold. So the budget is
 //! what the mirrors that are in sync can spare now. It shrinks as soon as a broker goes, and grows again when that one is
@@ -29,7 +30,8 @@ use crate::{
 
 pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> PodDisruptionBudget {
     // With `AlwaysAllow` Kubernetes evicts a pod that is not ready without a look at the budget, also at one of none.
-    let unready = if is_shut(observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
+    // For volumes on machines that is ruled out beforehand: a drain that tries again and again is there before the operator.
+    let unready = if observed.volumes_on_machines || is_shut(observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
     PodDisruptionBudget {
         metadata: object_meta(cluster, names::pod_disruption_budget(&cluster.name)),
         spec: Some(PodDisruptionBudgetSpec {
@@ -241,6 +243,14 @@ mod tests {
         let going = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
         observed.claims.insert(2, serde_json::from_value(going).unwrap());
         assert_eq!(policy(&observed), "IfHealthyBudget", "a drain takes it as soon as it is not ready");
+    }
+
+    #[test]
+    fn where_volumes_lie_on_machines_nobody_is_evicted_for_not_being_ready() {
+        let observed = Observed { volumes_on_machines: true, ..with(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]) };
+        let spec = pod_disruption_budget(&cluster(THREE), &observed).spec.unwrap();
+        assert_eq!(spec.unhealthy_pod_eviction_policy.as_deref(), Some("IfHealthyBudget"));
+        assert_eq!(spec.max_unavailable, Some(IntOrString::Int(1)), "while all are well, one may go");
     }
 
     #[test]
