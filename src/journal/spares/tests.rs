@@ -1,0 +1,140 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tempfile::TempDir;
+
+use super::*;
+use crate::{DiskLock, SystemDisk, format::Seal};
+
+const BYTES: u64 = 4096;
+
+/// The system's disk, of which so many bytes are said to be free. Where none is, no file gets another name.
+#[derive(Debug)]
+struct SmallDisk(AtomicU64);
+
+impl Disk for SmallDisk {
+    fn create_directory(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.create_directory(path)
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
+        SystemDisk.list(directory)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        SystemDisk.create(path)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        SystemDisk.open(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        if self.0.load(Ordering::Relaxed) == 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        SystemDisk.rename(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.remove(path)
+    }
+
+    fn remove_directory(&self, path: &Path) -> io::Result<()> {
+        SystemDisk.remove_directory(path)
+    }
+
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        SystemDisk.sync_directory(directory)
+    }
+
+    fn free_bytes(&self, _: &Path) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed))
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<DiskLock> {
+        SystemDisk.lock(path)
+    }
+}
+
+/// Makes segments of as many, which die at once.
+fn use_up(spares: &Spares, count: usize) {
+    let segment = |number| {
+        spares.turn(false).unwrap();
+        let Spare { path, file } = spares.lock().ready.pop().unwrap();
+        SegmentFile { number, path, file, capacity: BYTES, previous_end: 0, seal: Seal::new(number, 0) }
+    };
+    let segments = (0..count as u64).map(segment).collect();
+    spares.recycle(segments);
+    spares.turn(false).unwrap();
+}
+
+#[test]
+fn as_many_are_kept_as_die_and_are_taken_together_for_as_long_as_that_is_so() {
+    let directory = TempDir::new().unwrap();
+    let spares = Spares::new(Arc::new(SystemDisk), directory.path(), BYTES, &[]).unwrap();
+    // One more says where the journal begins.
+    let files = || std::fs::read_dir(directory.path()).unwrap().count() - 1;
+    use_up(&spares, 9);
+    assert_eq!(files(), KEPT);
+    for _ in 0..3 {
+        use_up(&spares, 9);
+        assert_eq!((spares.lock().kept, files()), (9, 9), "none is made that was there before");
+    }
+    use_up(&spares, 50);
+    use_up(&spares, 50);
+    assert_eq!(files(), MOST_KEPT);
+    let surplus = spares.lock().idle().unwrap();
+    spares.do_job(surplus).unwrap();
+    assert_eq!((spares.lock().kept, files()), (KEPT, KEPT));
+    assert!(spares.lock().idle().is_none());
+}
+
+#[test]
+fn on_a_disk_that_is_short_of_space_few_are_kept() {
+    let directory = TempDir::new().unwrap();
+    let free = SystemDisk.free_bytes(directory.path()).unwrap();
+    let spares = Spares::new(Arc::new(SystemDisk), directory.path(), free, &[]).unwrap();
+    spares.lock().kept = MOST_KEPT;
+    for _ in 0..KEPT {
+        assert!(spares.keeps_another());
+        let file = SystemDisk.create(&directory.path().join("spare")).unwrap();
+        spares.lock().ready.push(Spare { path: directory.path().join("spare"), file });
+    }
+    assert!(!spares.keeps_another());
+}
+
+#[test]
+fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
+    let directory = TempDir::new().unwrap();
+    let disk = Arc::new(SmallDisk(AtomicU64::new(BYTES)));
+    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    let Spare { path, file } = spares.make().unwrap();
+    let seal = Seal::new(1, 0);
+    let dead = SegmentFile { number: 1, path: path.clone(), file, capacity: BYTES, previous_end: 0, seal };
+    disk.0.store(0, Ordering::Relaxed);
+    spares.recycle(vec![dead]);
+    spares.turn(false).unwrap();
+    assert!(!path.exists());
+    assert!(spares.lock().ready.is_empty());
+    disk.0.store(BYTES, Ordering::Relaxed);
+    spares.turn(true).unwrap();
+    assert_eq!(spares.lock().ready.len(), 1, "another one is made of its space");
+}
+
+/// A snapshot may want what is left, which is less than a segment.
+#[test]
+fn what_is_free_on_a_full_disk_is_not_taken_again_and_again_for_a_file_that_does_not_fit() {
+    let directory = TempDir::new().unwrap();
+    let disk = Arc::new(SmallDisk(AtomicU64::new(BYTES - 1)));
+    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    for wanted in [false, true] {
+        spares.lock().wanted = wanted;
+        spares.turn(true).unwrap();
+        let stock = spares.lock();
+        assert_eq!((stock.next_number, stock.short), (1, true), "none was begun");
+    }
+    disk.0.store(BYTES, Ordering::Relaxed);
+    spares.turn(true).unwrap();
+    let stock = spares.lock();
+    assert_eq!((stock.ready.len(), stock.short), (1, false));
+}
