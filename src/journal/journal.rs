@@ -384,8 +384,8 @@ impl Journal {
         self.handle.shared.options.segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES
     }
 
-    /// The disk says that there is no room for another segment. Once this one is full, every append waits, also those that would
-    /// make room.
+    /// The disk says that there is no room for another segment, or says that there is and has refused one. Once this one is full,
+    /// every append waits, also those that would make room.
     #[must_use]
     pub fn is_in_last_segment(&self) -> bool {
         self.room().is_some_and(|room| room < self.handle.shared.options.segment_bytes)

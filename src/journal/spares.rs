@@ -33,6 +33,10 @@ const IDLE: Duration = Duration::from_secs(60);
 /// How long after a failure for want of space it is tried again, while nobody asks.
 const RETRY: Duration = Duration::from_millis(200);
 
+/// So many attempts to make one are left out where the disk has refused what it seemed to have room for: five seconds at most.
+/// Each would take all that is left for a while, which snapshots and the writer need so that segments can go.
+const PAUSE: u32 = 25;
+
 /// A file to make a segment of, with its space allocated.
 #[derive(Debug)]
 pub(crate) struct Spare {
@@ -67,6 +71,8 @@ struct Stock {
     wanted: bool,
     /// The last attempt to make one found no space.
     short: bool,
+    /// Attempts that are still to be left out: see [`PAUSE`].
+    pause: u32,
     /// While one is being made: the bytes that were free before. What it has taken so far is room all the same.
     free_before: Option<u64>,
     stopped: bool,
@@ -94,7 +100,7 @@ impl Stock {
     /// One was made: it need not have been, where one was removed before.
     fn made(&mut self, spare: Spare) {
         self.ready.push(spare);
-        self.short = false;
+        (self.short, self.pause) = (false, 0);
         if self.removed > 0 {
             self.removed -= 1;
             self.kept = MOST_KEPT.min(self.kept + 1);
@@ -123,6 +129,7 @@ impl Spares {
             next_number,
             wanted: false,
             short: false,
+            pause: 0,
             free_before: None,
             stopped: false,
         };
@@ -214,6 +221,8 @@ impl Spares {
         let stock = self.lock();
         let free = self.disk.free_bytes(&self.directory)?;
         let (free, ready) = (stock.free_before.unwrap_or(free), stock.ready.len() as u64);
+        // A quota need not show in what is free. Not nothing: what is smaller than a segment may still fit.
+        let free = if stock.short { free.min(self.bytes.saturating_sub(1)) } else { free };
         Some(free.saturating_add(self.bytes.saturating_mul(ready)))
     }
 
@@ -265,8 +274,19 @@ impl Spares {
 
     /// Makes one for the stock, or notes that there is no space for it.
     fn stock_up(&self) -> io::Result<()> {
-        self.lock().free_before = self.disk.free_bytes(&self.directory);
+        let before = self.disk.free_bytes(&self.directory);
+        {
+            let mut stock = self.lock();
+            if stock.pause > 0 {
+                stock.pause -= 1;
+                stock.wanted = false;
+                return Ok(());
+            }
+            stock.free_before = before;
+        }
         let made = self.make().map_err(WriteError::from_write);
+        let is_limit_hidden =
+            made.is_err() && before.min(self.disk.free_bytes(&self.directory)).is_some_and(|free| free >= self.bytes);
         let mut stock = self.lock();
         stock.free_before = None;
         match made {
@@ -277,6 +297,9 @@ impl Spares {
                 }
                 stock.short = true;
                 stock.wanted = false;
+                if is_limit_hidden {
+                    stock.pause = PAUSE;
+                }
             }
             Err(WriteError::Fatal(error)) => return Err(error),
         }
@@ -346,10 +369,11 @@ impl Spares {
             self.disk.sync_directory(&self.directory)?;
             let mut stock = self.lock();
             stock.ready.push(Spare { path, file: segment.file });
-            stock.short = false;
+            (stock.short, stock.pause) = (false, 0);
         } else {
             self.disk.remove(&segment.path)?;
             self.disk.sync_directory(&self.directory)?;
+            self.lock().pause = 0;
         }
         Ok(())
     }

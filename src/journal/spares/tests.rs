@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tempfile::TempDir;
 
@@ -9,7 +9,17 @@ const BYTES: u64 = 4096;
 
 /// The system's disk, of which so many bytes are said to be free. Where none is, no file gets another name.
 #[derive(Debug)]
-struct SmallDisk(AtomicU64);
+struct SmallDisk {
+    free: AtomicU64,
+    /// No file is made, whatever is free.
+    over_quota: AtomicBool,
+}
+
+impl SmallDisk {
+    fn new(free: u64) -> Arc<Self> {
+        Arc::new(Self { free: AtomicU64::new(free), over_quota: AtomicBool::new(false) })
+    }
+}
 
 impl Disk for SmallDisk {
     fn create_directory(&self, path: &Path) -> io::Result<()> {
@@ -21,6 +31,9 @@ impl Disk for SmallDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        if self.over_quota.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::QuotaExceeded.into());
+        }
         SystemDisk.create(path)
     }
 
@@ -29,7 +42,7 @@ impl Disk for SmallDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        if self.0.load(Ordering::Relaxed) == 0 {
+        if self.free.load(Ordering::Relaxed) == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
         SystemDisk.rename(from, to)
@@ -48,7 +61,7 @@ impl Disk for SmallDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> Option<u64> {
-        Some(self.0.load(Ordering::Relaxed))
+        Some(self.free.load(Ordering::Relaxed))
     }
 
     fn lock(&self, path: &Path) -> io::Result<DiskLock> {
@@ -106,17 +119,17 @@ fn on_a_disk_that_is_short_of_space_few_are_kept() {
 #[test]
 fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
     let directory = TempDir::new().unwrap();
-    let disk = Arc::new(SmallDisk(AtomicU64::new(BYTES)));
+    let disk = SmallDisk::new(BYTES);
     let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
     let Spare { path, file } = spares.make().unwrap();
     let seal = Seal::new(1, 0);
     let dead = SegmentFile { number: 1, path: path.clone(), file, capacity: BYTES, previous_end: 0, seal };
-    disk.0.store(0, Ordering::Relaxed);
+    disk.free.store(0, Ordering::Relaxed);
     spares.recycle(vec![dead]);
     spares.turn(false).unwrap();
     assert!(!path.exists());
     assert!(spares.lock().ready.is_empty());
-    disk.0.store(BYTES, Ordering::Relaxed);
+    disk.free.store(BYTES, Ordering::Relaxed);
     spares.turn(true).unwrap();
     assert_eq!(spares.lock().ready.len(), 1, "another one is made of its space");
 }
@@ -125,7 +138,7 @@ fn a_dead_segment_is_removed_where_the_disk_has_no_space_for_its_new_name() {
 #[test]
 fn what_is_free_on_a_full_disk_is_not_taken_again_and_again_for_a_file_that_does_not_fit() {
     let directory = TempDir::new().unwrap();
-    let disk = Arc::new(SmallDisk(AtomicU64::new(BYTES - 1)));
+    let disk = SmallDisk::new(BYTES - 1);
     let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
     for wanted in [false, true] {
         spares.lock().wanted = wanted;
@@ -133,8 +146,45 @@ fn what_is_free_on_a_full_disk_is_not_taken_again_and_again_for_a_file_that_does
         let stock = spares.lock();
         assert_eq!((stock.next_number, stock.short), (1, true), "none was begun");
     }
-    disk.0.store(BYTES, Ordering::Relaxed);
+    disk.free.store(BYTES, Ordering::Relaxed);
     spares.turn(true).unwrap();
     let stock = spares.lock();
     assert_eq!((stock.ready.len(), stock.short), (1, false));
+}
+
+/// Spares on a disk that says that much is free, and has just refused one.
+fn over_quota(directory: &TempDir) -> (Arc<SmallDisk>, Spares) {
+    let disk = SmallDisk::new(100 * BYTES);
+    disk.over_quota.store(true, Ordering::Relaxed);
+    let spares = Spares::new(disk.clone(), directory.path(), BYTES, &[]).unwrap();
+    spares.turn(false).unwrap();
+    (disk, spares)
+}
+
+/// Tries again for as long as it takes to end a pause.
+fn try_beyond_pause(spares: &Spares) {
+    for _ in 0..=PAUSE {
+        spares.turn(true).unwrap();
+    }
+}
+
+/// Who cleans would count on that room, and fill the last segment.
+#[test]
+fn there_is_no_room_for_a_segment_while_a_quota_refuses_one_whatever_is_free() {
+    let directory = TempDir::new().unwrap();
+    let (disk, spares) = over_quota(&directory);
+    assert_eq!(spares.room(), Some(BYTES - 1));
+    disk.over_quota.store(false, Ordering::Relaxed);
+    try_beyond_pause(&spares);
+    assert_eq!((spares.room(), spares.is_short()), (Some(101 * BYTES), false));
+}
+
+#[test]
+fn what_a_quota_leaves_is_seldom_taken_for_a_file_that_does_not_fit() {
+    let directory = TempDir::new().unwrap();
+    let (_, spares) = over_quota(&directory);
+    spares.lock().wanted = true;
+    try_beyond_pause(&spares);
+    let stock = spares.lock();
+    assert_eq!((stock.next_number, stock.wanted), (3, false), "one more was begun, and the writer was answered");
 }
