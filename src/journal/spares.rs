@@ -69,10 +69,12 @@ struct Stock {
     next_number: u64,
     /// The writer waits for a spare.
     wanted: bool,
-    /// The last attempt to make one found no space.
+    /// The last attempt to make one found no space, or a write since then.
     short: bool,
     /// Attempts that are still to be left out: see [`PAUSE`].
     pause: u32,
+    /// Spares were given up for the writer: the pause ends where it waits for one, as all that consumers settle does then.
+    given_up: bool,
     /// While one is being made: the bytes that were free before. What it has taken so far is room all the same.
     free_before: Option<u64>,
     stopped: bool,
@@ -130,6 +132,7 @@ impl Spares {
             wanted: false,
             short: false,
             pause: 0,
+            given_up: false,
             free_before: None,
             stopped: false,
         };
@@ -194,14 +197,28 @@ impl Spares {
 
     /// Removes all but the one that the writer takes next. That is not synced: one that comes back is a spare as before.
     pub(crate) fn make_room(&self) {
-        let surplus = {
-            let mut stock = self.lock();
-            // Once it has stopped, the directory may be another process's.
-            if stock.stopped || stock.ready.is_empty() {
-                return;
-            }
-            stock.ready.split_off(1)
-        };
+        self.remove_beyond(self.lock(), 1);
+    }
+
+    /// A write found no space in a file that was allocated, as where the file system copies on write. Spares are no room there,
+    /// but in the way: removes all but the `needed` ones, which the writer takes next. Space is short until another one is there.
+    pub(crate) fn give_up(&self, needed: usize) {
+        let mut stock = self.lock();
+        if !stock.short {
+            tracing::warn!("no space to write into a segment of the journal: spare segments are removed");
+        }
+        (stock.short, stock.pause, stock.given_up) = (true, PAUSE, true);
+        self.remove_beyond(stock, needed);
+        self.changed.notify_all();
+    }
+
+    fn remove_beyond(&self, mut stock: MutexGuard<'_, Stock>, kept: usize) {
+        // Once it has stopped, the directory may be another process's.
+        if stock.stopped || stock.ready.len() <= kept {
+            return;
+        }
+        let surplus = stock.ready.split_off(kept);
+        drop(stock);
         for spare in surplus {
             if let Err(error) = self.disk.remove(&spare.path) {
                 tracing::warn!(path = %spare.path.display(), %error, "a spare segment was not removed");
@@ -277,6 +294,9 @@ impl Spares {
         let before = self.disk.free_bytes(&self.directory);
         {
             let mut stock = self.lock();
+            if stock.wanted && std::mem::take(&mut stock.given_up) {
+                stock.pause = 0;
+            }
             if stock.pause > 0 {
                 stock.pause -= 1;
                 stock.wanted = false;

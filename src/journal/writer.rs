@@ -153,7 +153,7 @@ impl Writer {
         }
         if let Err(error) = self.shared.waits.for_call(|| self.segment.file.write_at(&self.buffer, first.offset)) {
             self.remains_end = first.offset + self.buffer.len() as u64;
-            return Err(WriteError::from_write(error));
+            return Err(self.not_written(error));
         }
         let began = Instant::now();
         // An error here is final: see `DiskFile::sync_data`.
@@ -169,6 +169,15 @@ impl Writer {
         Ok(())
     }
 
+    /// A write into the segment has failed: where that was for want of space, makes what room can be made.
+    fn not_written(&self, error: io::Error) -> WriteError {
+        let error = WriteError::from_write(error);
+        if matches!(error, WriteError::StorageFull) {
+            self.shared.waits.for_segment(|| self.shared.spares.give_up(0));
+        }
+        error
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.shared.waits.for_call(|| self.segment.file.sync_data())
     }
@@ -182,6 +191,7 @@ impl Writer {
         self.segment = made.inspect_err(|error| {
             if matches!(error, WriteError::StorageFull) {
                 shared.spares.give_back(spare);
+                shared.waits.for_segment(|| shared.spares.give_up(1));
             }
         })?;
         self.end = SEGMENT_HEADER_BYTES;
@@ -197,7 +207,7 @@ impl Writer {
             self.shared
                 .waits
                 .for_call(|| zero(&self.segment, self.end, self.remains_end))
-                .map_err(WriteError::from_write)?;
+                .map_err(|error| self.not_written(error))?;
             self.sync().map_err(WriteError::Fatal)?;
             self.remains_end = self.end;
         }

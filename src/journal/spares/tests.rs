@@ -188,3 +188,29 @@ fn what_a_quota_leaves_is_seldom_taken_for_a_file_that_does_not_fit() {
     let stock = spares.lock();
     assert_eq!((stock.next_number, stock.wanted), (3, false), "one more was begun, and the writer was answered");
 }
+
+#[test]
+fn the_room_of_spares_that_were_given_up_is_left_to_the_writer_for_a_while() {
+    let directory = TempDir::new().unwrap();
+    let spares = Spares::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
+    use_up(&spares, 3);
+    for needed in [1, 0] {
+        spares.give_up(needed);
+        spares.turn(true).unwrap();
+        assert!(spares.is_short());
+        assert_eq!(spares.lock().ready.len(), needed);
+    }
+    try_beyond_pause(&spares);
+    assert!(!spares.is_short());
+}
+
+/// What consumers settle would wait with it.
+#[test]
+fn a_writer_that_needs_a_segment_after_spares_were_given_up_gets_one_at_once() {
+    let directory = TempDir::new().unwrap();
+    let spares = Spares::new(SmallDisk::new(100 * BYTES), directory.path(), BYTES, &[]).unwrap();
+    spares.give_up(0);
+    spares.lock().wanted = true;
+    spares.turn(false).unwrap();
+    assert_eq!(spares.lock().ready.len(), 1);
+}

@@ -103,6 +103,20 @@ fn what_a_cut_write_left_is_written_again_whole() {
     }
 }
 
+/// As on a file system that copies on write.
+#[test]
+fn where_a_write_in_place_finds_no_space_spares_are_given_up_and_space_is_short() {
+    let disk = SimulatedDisk::new(1);
+    let journal = open(&disk).journal;
+    wait_until(|| disk.used() == 2 * SEGMENT_BYTES);
+    disk.cut_writes(u64::MAX);
+    let (_, waits) = begin(&journal, vec![record(1, 50)]).unwrap();
+    wait_until(|| journal.is_short_of_space() && disk.used() == SEGMENT_BYTES);
+    disk.cut_writes(0);
+    waits.recv().unwrap().unwrap();
+    assert_eq!(open(&disk.kill()).sequences(), [1]);
+}
+
 #[test]
 fn segments_are_deleted_from_the_oldest_on_only() {
     let disk = SimulatedDisk::new(1);
