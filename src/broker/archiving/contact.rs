@@ -154,7 +154,12 @@ impl Contact {
                 state.reached_at = Some(Instant::now());
                 Some(done)
             }
-            Err(ArchivingError::NotLeader(_) | ArchivingError::NoMajority(_) | ArchivingError::NotApplied(_)) => None,
+            Err(
+                ArchivingError::NotLeader(_)
+                | ArchivingError::NoMajority(_)
+                | ArchivingError::NotApplied(_)
+                | ArchivingError::Overtaken(_),
+            ) => None,
             Err(error) => {
                 state.fail(&error);
                 state.paused_until = Instant::now() + PAUSE;

@@ -151,6 +151,9 @@ pub(crate) enum ArchivingError {
     /// The log that waited for a base was let go of, and that base is of no use without it.
     #[error("more came in shard {0} than may wait for the base that ends its gap")]
     Outrun(u32),
+    /// Who led before has written a base while it was looked where the archive ends. The next step looks anew.
+    #[error("the archive of shard {0} got another base while its end was looked for")]
+    Overtaken(u32),
     /// Some of the log was let go of between a backup's base and its end.
     #[error("the archive got a gap in shard {0} while its backup was made; it begins anew")]
     Broken(u32),

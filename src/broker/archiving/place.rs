@@ -78,6 +78,16 @@ impl Place {
         group: &Group<M>,
         term: u64,
     ) -> Result<Self, ArchivingError> {
+        Self::find_behind(archive, group, term, &archive.bases(group.id()).await?).await
+    }
+
+    /// Looks in the archive, which had these bases a moment ago.
+    pub(super) async fn find_behind<M: Machine>(
+        archive: &Archive,
+        group: &Group<M>,
+        term: u64,
+        bases: &[String],
+    ) -> Result<Self, ArchivingError> {
         let id = group.id();
         let mut place = Self {
             term,
@@ -99,7 +109,6 @@ impl Place {
             told: u64::MAX,
         };
         let (mut last_base, mut last_part) = (None, None);
-        let bases = archive.bases(id).await?;
         for last in bases.iter().rev() {
             let Some(base) = unless_damaged(archive, || archive.base(id, last)).await? else {
                 place.lost_base = true;
@@ -123,6 +132,10 @@ impl Place {
             // The log before the base has the term.
             parts = archive.log_from(id, 0).await?;
         }
+        // Who led before may write still. What tells of a gap is there before the log behind it: so it is seen now, where that was.
+        if archive.bases(id).await?.last() != bases.last() {
+            return Err(ArchivingError::Overtaken(id));
+        }
         for first in parts.iter().rev() {
             let Some(part) = unless_damaged(archive, || archive.log_part(id, *first)).await? else {
                 place.is_torn = true;
@@ -136,7 +149,7 @@ impl Place {
         // Or an earlier base has it, as that of a gap: the log goes on behind that one, and not where it ended before.
         if lacks_term
             && (place.next < log_from || last_part.is_none())
-            && let Some(before) = base_at(archive, id, &bases, log_from - 1).await?
+            && let Some(before) = base_at(archive, id, bases, log_from - 1).await?
         {
             place.go_on_at(log_from, before.term);
             place.is_torn = false;

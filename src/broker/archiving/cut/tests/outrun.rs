@@ -1,7 +1,7 @@
 //! More comes than may wait for the base that ends a gap.
 
 use super::{gaps::until, *};
-use crate::archiving::fixture::base_at;
+use crate::archiving::{fixture::base_at, place};
 
 /// How long the log has waited when it is looked at: long enough for more.
 const WAITED: Duration = Duration::from_secs(2);
@@ -105,5 +105,37 @@ async fn the_base_goes_first_again_where_a_log_has_a_gap_though_it_did_not_wait(
     let base = last_base(&archive).await;
     assert!(!base.is_stand_in() && !archiver.wants_base(7), "{base:?}");
     assert_eq!(base.gap.map(|gap| gap.from), Some(last));
+    group.stop().await;
+}
+
+/// What a leader leaves that has a gap behind this base: a stand-in, which is given, and all of the log behind that.
+async fn go_on_behind_a_gap(archive: &Archive, group: &Group<Told>, base: &Base) -> Base {
+    let (term, missing) = (led(group).1, have_applied(group, Bytes::from_static(b"missing")).await);
+    let gap = ferrymq_archive::Gap { from: base.index + 1, complete_until: 1 };
+    let stand_in = Base::stand_in(7, (term, missing), gap, group.time());
+    archive.put_base(&stand_in).await.unwrap();
+    let first = have_applied(group, Bytes::from_static(b"word")).await;
+    let here = group.committed(first, 1).await.unwrap().entries.remove(0);
+    let entries = vec![Entry { term: here.term, time: here.time, command: here.command }];
+    archive.put_log(LogPart { group: 7, first, term_before: term, entries }).await.unwrap();
+    stand_in
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_does_not_go_on_behind_a_log_whose_stand_in_it_has_not_seen() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (archive, archiver) = archive_in(&directory);
+    have_applied(&group, Bytes::from_static(b"before")).await;
+    let (base, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let listed = archive.bases(7).await.unwrap();
+    let stand_in = go_on_behind_a_gap(&archive, &group, &base).await;
+    let found = place::Place::find_behind(&archive, &group, led(&group).1, &listed).await;
+    assert!(matches!(found, Err(ArchivingError::Overtaken(7))), "{found:?}");
+    archiver.contact.note(found);
+    assert_eq!(archiver.figures().failing, None);
+    archiver.step(&group).await;
+    assert!(archiver.wants_base(7));
+    assert_eq!(archiver.places().get(&7).map(|place| place.unbroken_from), Some(stand_in.index + 1));
     group.stop().await;
 }
