@@ -154,6 +154,10 @@ impl Place {
             place.go_on_at(log_from, before.term);
             place.is_torn = false;
         }
+        if place.lost_base {
+            // It may have told of a gap anywhere in the log that is there.
+            place.unbroken_from = place.unbroken_from.max(place.next);
+        }
         let compared =
             place.compare(archive, group, (last_base.as_ref(), ends_with_base), last_part.as_ref(), &parts).await;
         match compared {

@@ -139,3 +139,46 @@ async fn a_new_leader_does_not_go_on_behind_a_log_whose_stand_in_it_has_not_seen
     assert_eq!(archiver.places().get(&7).map(|place| place.unbroken_from), Some(stand_in.index + 1));
     group.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_does_not_end_behind_a_gap_whose_record_the_next_leader_finds_damaged() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (archive, archiver) = archive_in(&directory);
+    have_applied(&group, Bytes::from_static(b"before")).await;
+    let (base, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let stand_in = go_on_behind_a_gap(&archive, &group, &base).await;
+    std::fs::write(directory.path().join("archive").join(archive.name_of_base(7, &stand_in.id)), "damaged").unwrap();
+    archiver.step(&group).await;
+    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &base.id)).await.unwrap();
+    assert!(matches!(ended, Err(ArchivingError::Broken(7))), "{ended:?}");
+
+    // It begins anew.
+    let made = timeout(Duration::from_secs(30), archiver.base_for_backup(&group, |_| ())).await;
+    let (base, ..) = made.unwrap().unwrap();
+    let last = have_applied(&group, Bytes::from_static(b"word")).await;
+    step_at_once(&archiver, &group).await;
+    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &base.id)).await.unwrap();
+    assert_eq!(ended.unwrap(), last);
+    group.stop().await;
+}
+
+/// As one of another history: no base that is made now comes behind it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_record_far_ahead_of_the_log_keeps_no_backup_from_its_end() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (archive, archiver) = archive_in(&directory);
+    have_applied(&group, Bytes::from_static(b"before")).await;
+    base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let ahead = archive.name_of_base(7, &Base::id(1000, 1));
+    std::fs::write(directory.path().join("archive").join(ahead), "damaged").unwrap();
+    archiver.step(&group).await;
+    let made = timeout(Duration::from_secs(30), archiver.base_for_backup(&group, |_| ())).await;
+    let (base, ..) = made.unwrap().unwrap();
+    let last = have_applied(&group, Bytes::from_static(b"word")).await;
+    step_at_once(&archiver, &group).await;
+    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &base.id)).await.unwrap();
+    assert_eq!(ended.unwrap(), last);
+    group.stop().await;
+}
