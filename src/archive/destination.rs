@@ -46,9 +46,8 @@ pub struct Destination {
     turns: Turns,
     /// None at a store, which has no links.
     directory: Option<Directory>,
-    /// It is out of reach.
     #[cfg(feature = "simulation")]
-    away: Arc<std::sync::atomic::AtomicBool>,
+    hindrances: Arc<crate::Hindrances>,
 }
 
 /// What became of an object that was to be written.
@@ -116,19 +115,25 @@ impl Destination {
             store,
             directory,
             #[cfg(feature = "simulation")]
-            away: Arc::default(),
+            hindrances: Arc::default(),
         })
     }
 
-    /// An empty one in memory, and what keeps it out of reach for as long as it is true.
+    /// An empty one in memory, and what is wrong with it.
     #[cfg(feature = "simulation")]
     #[must_use]
-    pub fn in_memory() -> (Self, Arc<std::sync::atomic::AtomicBool>) {
-        let (place, away) = (Place::Directory { path: "memory".into() }, Arc::default());
+    pub fn in_memory() -> (Self, Arc<crate::Hindrances>) {
+        let (place, hindrances) = (Place::Directory { path: "memory".into() }, Arc::default());
         let store = Arc::new(object_store::memory::InMemory::new());
         (
-            Self { place: Arc::new(place), store, turns: Turns::default(), directory: None, away: Arc::clone(&away) },
-            away,
+            Self {
+                place: Arc::new(place),
+                store,
+                turns: Turns::default(),
+                directory: None,
+                hindrances: Arc::clone(&hindrances),
+            },
+            hindrances,
         )
     }
 
@@ -140,6 +145,8 @@ impl Destination {
 
     /// Writes an object, unless there is one of that name.
     pub(crate) async fn put_new(&self, name: &str, object: Bytes) -> Result<Put, DestinationError> {
+        #[cfg(feature = "simulation")]
+        self.hindrances.hold_up(name).await;
         let action = format!("write {name}");
         let path = self.path(&action, name)?;
         let (store, options) = (self.store.clone(), PutOptions::from(PutMode::Create));
@@ -315,7 +322,7 @@ impl Destination {
 
     async fn within<T>(&self, action: &str, call: impl Future<Output = T>) -> Result<T, DestinationError> {
         #[cfg(feature = "simulation")]
-        if self.away.load(std::sync::atomic::Ordering::Relaxed) {
+        if self.hindrances.is_away() {
             return Err(self.trouble(action.to_owned(), "it is out of reach".to_owned(), Trouble::Failed));
         }
         let late = |_| {

@@ -22,6 +22,7 @@
 //! | `directory.rs` | no link below the root of a directory is followed |
 //! | `turns.rs` | calls to a directory take turns: one that hangs has few threads |
 //! | `place.rs` | [`Place`]: which store or directory |
+//! | `hindrances.rs` | a destination that is away, or slow for bases, for `cargo xtask simulate` |
 //! | `fuzz.rs` | any bytes as objects of an archive, for `cargo xtask fuzz` |
 //!
 //! Invariants: an object is written once, and never changed; what is read was written by an archive, under that name, and is
@@ -36,6 +37,8 @@ mod digest;
 mod directory;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+#[cfg(feature = "simulation")]
+mod hindrances;
 mod key;
 mod log_part;
 mod place;
@@ -48,6 +51,8 @@ pub use backup::{Backup, ClusterRecord, ShardCut};
 pub use base::{Base, Gap, GapNote, NeededEntry};
 pub use destination::{Destination, DestinationError, Put, Trouble};
 pub use digest::StateDigest;
+#[cfg(feature = "simulation")]
+pub use hindrances::Hindrances;
 pub use key::{Key, KeyError};
 pub use log_part::{Entry, LogPart};
 pub use place::{Place, Secret};

@@ -6,6 +6,11 @@ use crate::Flaw;
 
 /// Bytes of a segment: few, so that segments come and go.
 const SEGMENT_BYTES: u64 = 64 << 10;
+/// Bytes of the log that wait for the archive at most: few, so that a long outage leaves a gap.
+const MOST_HELD_BYTES: u64 = 200_000;
+/// The same where bases are to be outrun. Clients write some 30,000 a second, which wait for up to a second and a half where
+/// nothing is wrong.
+const LITTLE_HELD_BYTES: u64 = 80_000;
 
 /// What a seed has beside what all have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +53,8 @@ pub(crate) struct Big {
 pub(crate) struct Plan {
     pub(crate) brokers: u32,
     pub(crate) extra: Option<Extra>,
+    /// It has an archive, and the logs cannot wait for the bases that end their gaps.
+    pub(crate) outruns_bases: bool,
 }
 
 impl Plan {
@@ -73,7 +80,19 @@ impl Plan {
             if extra == Some(Extra::EightBrokers) { 8 } else { *chance.pick(&[3, 3, 3, 4, 5]).unwrap_or(&3) };
         // Three are to stay.
         let brokers = if extra == Some(Extra::Removal) { brokers.max(4) } else { brokers };
-        Self { brokers, extra }
+        // No flaw shows by it, and some want backups that are complete.
+        let outruns_bases = flaw.is_none() && extra.is_some_and(Extra::has_archive) && chance.one_in(2);
+        Self { brokers, extra, outruns_bases }
+    }
+
+    /// So many brokers, and nothing beside what all seeds have.
+    pub(crate) fn plain(brokers: u32) -> Self {
+        Self { brokers, extra: None, outruns_bases: false }
+    }
+
+    /// Bytes of the log that a broker keeps for the archive at most.
+    pub(crate) fn most_held_bytes(&self) -> u64 {
+        if self.outruns_bases { LITTLE_HELD_BYTES } else { MOST_HELD_BYTES }
     }
 
     /// Bytes of a segment of a journal: whatever is put into a shard together fits into one.
@@ -105,6 +124,10 @@ impl Plan {
 }
 
 impl Extra {
+    pub(crate) fn has_archive(self) -> bool {
+        matches!(self, Self::Archive | Self::Backups)
+    }
+
     /// What a promise that is broken on purpose shows with, where it takes anything for that.
     fn that_shows(flaw: Flaw) -> Option<Self> {
         match flaw {

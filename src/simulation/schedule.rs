@@ -34,6 +34,14 @@ const FREE_WITHIN: Duration = Duration::from_secs(30);
 const AGREE_WITHIN: Duration = Duration::from_secs(60);
 /// Within this time a broker that was started with a wrong clock leads its share again, and has looked what is too old.
 const LEADS_AND_TRIMS: Duration = Duration::from_secs(15);
+/// Within this time every shard has something in the archive: before that there is no gap in anything.
+const ARCHIVE_BEGINS: Duration = Duration::from_secs(3);
+/// Within this time a shard's log is let go of twice, where little may be held: once for a gap, and again behind its base.
+const OUTRUN_WITHIN: Duration = Duration::from_secs(12);
+/// How long a part of a base takes after that, until all is healed. A base has two as a rule.
+const SLOW_PART: Duration = Duration::from_secs(3);
+/// Within this time a part is tried again.
+const TRIED_AGAIN: Duration = Duration::from_secs(1);
 /// Queues whose messages have one consumer at a time, and those that have several.
 const ORDERED: [u32; 2] = [0, 1];
 const SHARED: [u32; 2] = [2, 3];
@@ -220,6 +228,9 @@ async fn break_things(
     let faults = 2 + chance.below(7);
     let mut under_way: Vec<UnderWay> = Vec::new();
     pass(world, chance.millis(200, 2000), &mut under_way, coverage).await?;
+    if world.plan.outruns_bases {
+        outrun_bases(world, coverage).await?;
+    }
     if world.plan.extra == Some(Extra::Removal) {
         // With an empty volume it would come in again as a new broker; and where another one is emptied, too few may be left.
         kinds.retain(|fault| !fault.destroys() && *fault != Fault::Drain);
@@ -239,6 +250,20 @@ async fn break_things(
         under_way.extend(world.end_of(ended, coverage));
     }
     Ok(())
+}
+
+/// Has logs go on behind stand-ins, and their bases take long: faults come while these are owed.
+async fn outrun_bases(world: &mut World, coverage: &mut Coverage) -> Result<(), Failure> {
+    let Some(store) = world.store.clone() else { return Ok(()) };
+    pass(world, ARCHIVE_BEGINS, &mut Vec::new(), coverage).await?;
+    world.story.tell(format_args!("the archive is away for {OUTRUN_WITHIN:?}, and little may wait for it"));
+    store.set_away(true);
+    pass(world, OUTRUN_WITHIN, &mut Vec::new(), coverage).await?;
+    world.story.tell(format_args!("the archive is there again, and takes {SLOW_PART:?} for each part of a base"));
+    store.set_away(false);
+    store.set_base_part(SLOW_PART);
+    // A base is given up only once its part is through.
+    pass(world, TRIED_AGAIN + SLOW_PART, &mut Vec::new(), coverage).await
 }
 
 /// Lets time go by.
@@ -281,6 +306,7 @@ async fn wait<T>(
 async fn heal(world: &mut World, coverage: &mut Coverage) -> Result<(), Failure> {
     world.story.tell("all is healed");
     world.heal();
+    world.store.iter().for_each(|store| store.set_base_part(Duration::ZERO));
     coverage.hit_where(Fault::Remove, world.end_removal().await?);
     let until = Instant::now() + HEAL_WITHIN;
     while !world.is_whole().await || !world.has_all().await? {

@@ -1,35 +1,35 @@
-//! An archive in memory, which may be out of reach.
+//! An archive in memory, which may be out of reach, or slow for bases.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::{sync::Arc, time::Duration};
 
-use ferrymq_archive::{Archive, ArchiveError, Destination};
+use ferrymq_archive::{Archive, ArchiveError, Destination, Hindrances};
 use ferrymq_broker::{ArchiveOpener, Archiving};
 
 /// The folder of the cluster.
 const CLUSTER: &str = "simulated";
-/// Bytes of the log that wait for the archive at most: few, so that a long outage leaves a gap.
-const MOST_HELD_BYTES: u64 = 200_000;
 
 /// The archive of a cluster. Cheap to clone; the same one.
 #[derive(Clone)]
 pub(crate) struct Store {
     archive: Archive,
-    away: Arc<AtomicBool>,
+    hindrances: Arc<Hindrances>,
 }
 
 impl Store {
     /// An empty one.
     pub(crate) fn new() -> Self {
-        let (destination, away) = Destination::in_memory();
-        Self { archive: Archive::new(destination, CLUSTER, None), away }
+        let (destination, hindrances) = Destination::in_memory();
+        Self { archive: Archive::new(destination, CLUSTER, None), hindrances }
     }
 
     /// Whether it is out of reach, from now on.
     pub(crate) fn set_away(&self, away: bool) {
-        self.away.store(away, Ordering::Relaxed);
+        self.hindrances.set_away(away);
+    }
+
+    /// How long it takes for each part of a base, from now on.
+    pub(crate) fn set_base_part(&self, takes: Duration) {
+        self.hindrances.set_base_part(takes);
     }
 
     /// How often a log went on behind a gap before the base that ends it.
@@ -49,13 +49,8 @@ impl Store {
         ArchiveOpener::new(move || Ok(archive.clone()))
     }
 
-    /// Has brokers archive there what they lead.
-    pub(crate) fn archiving(&self) -> Archiving {
-        Archiving {
-            archive: self.opener(),
-            cluster: CLUSTER.to_owned(),
-            most_held_bytes: MOST_HELD_BYTES,
-            most_bytes_a_second: None,
-        }
+    /// Has brokers archive there what they lead, and keep so many bytes for it at most.
+    pub(crate) fn archiving(&self, most_held_bytes: u64) -> Archiving {
+        Archiving { archive: self.opener(), cluster: CLUSTER.to_owned(), most_held_bytes, most_bytes_a_second: None }
     }
 }

@@ -70,7 +70,7 @@ impl World {
     ///
     /// They do not, though nothing is wrong yet.
     pub(crate) async fn form(plan: Plan, chance: Chance, story: Story, reach: Reach) -> Result<Self, Failure> {
-        let store = matches!(plan.extra, Some(Extra::Archive | Extra::Backups)).then(Store::new);
+        let store = plan.extra.is_some_and(Extra::has_archive).then(Store::new);
         Self::begin(plan, (store, None), chance, story, reach).await
     }
 
@@ -85,7 +85,7 @@ impl World {
         story: Story,
         reach: Reach,
     ) -> Result<Self, Failure> {
-        Self::begin(Plan { brokers: 1, extra: None }, (None, Some(origin)), chance, story, reach).await
+        Self::begin(Plan::plain(1), (None, Some(origin)), chance, story, reach).await
     }
 
     async fn begin(
@@ -184,7 +184,7 @@ impl World {
     /// Starts a broker on what its disk has.
     pub(crate) fn start(&mut self, ordinal: u32) {
         let (links, began, segment_bytes) = (self.links.clone(), self.began, self.plan.segment_bytes());
-        let archiving = self.store.as_ref().map(Store::archiving);
+        let archiving = self.store.as_ref().map(|store| store.archiving(self.plan.most_held_bytes()));
         let restore_from = self.origin.as_ref().map(|(store, _)| store.opener());
         let clock = self.broker(ordinal).clock;
         let broker = self.broker(ordinal);

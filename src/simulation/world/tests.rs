@@ -3,7 +3,7 @@ use crate::{Coverage, Fault, schedule::on_own_thread};
 
 /// Five brokers that had a cluster. These have lost their volumes, and every lookup takes 5 s from now on.
 async fn with_slow_lookups(emptied: &[u32]) -> World {
-    let (plan, story) = (Plan { brokers: 5, extra: None }, Story::new(Instant::now()));
+    let (plan, story) = (Plan::plain(5), Story::new(Instant::now()));
     let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
     world.links.look_up_slowly(Duration::from_secs(5));
     for &ordinal in emptied {
@@ -43,7 +43,7 @@ fn a_cluster_is_formed_while_its_operator_waits_where_every_lookup_is_slow() {
 #[test]
 fn no_calm_is_promised_while_a_broker_cannot_connect_though_another_fault_has_ended() {
     let story = || async {
-        let (plan, story) = (Plan { brokers: 3, extra: None }, Story::new(Instant::now()));
+        let (plan, story) = (Plan::plain(3), Story::new(Instant::now()));
         let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
         world.links.bar(0, 1);
         (0..3).for_each(|ordinal| world.reach.disturb(ordinal));
@@ -70,7 +70,7 @@ async fn balanced() -> World {
 }
 
 async fn balanced_among(brokers: u32) -> World {
-    let (plan, story) = (Plan { brokers, extra: None }, Story::new(Instant::now()));
+    let (plan, story) = (Plan::plain(brokers), Story::new(Instant::now()));
     let mut world = World::form(plan, Chance::new(1), story, Reach::new(Arc::default())).await.unwrap();
     pass_seconds(&mut world, 20).await;
     assert!(shards_led(&world).iter().all(|led| *led > 0));
