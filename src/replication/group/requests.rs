@@ -215,9 +215,14 @@ impl<M: Machine> Group<M> {
 
     /// Forgets all that has come in of snapshots, of a replica that has nothing else.
     pub(crate) async fn forget_incoming(&self) -> Result<(), String> {
-        // What is written again behind the mark would be found by the next start.
-        let _upkeep = self.upkeep.lock().await;
-        self.log.forget_kept().await.map_err(|error| error.to_string())?;
+        // What is written again behind the mark would be found by the next start. Once that is given to the journal, nothing is left
+        // to be written again: and the upkeep of all shards would wait here for just the room that it makes.
+        let upkeep = self.upkeep.lock().await;
+        let on_disk = self.log.forget_kept().map_err(|error| error.to_string())?;
+        drop(upkeep);
+        on_disk.await.map_err(|error| error.to_string())?;
+        // If it was let go of meanwhile, the file may be that of whoever has opened it again.
+        let Some(_step) = self.step_of_upkeep().await else { return Err("it was let go of".to_owned()) };
         *self.incoming() = Incoming::default();
         let snapshot = self.snapshot.clone();
         blocking(move || snapshot.remove_incoming()).await.map_err(|error| error.to_string())

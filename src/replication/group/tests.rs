@@ -268,6 +268,24 @@ async fn a_log_is_shortened_between_two_steps_of_its_cleaning() {
     group.stop().await;
 }
 
+/// The upkeep of all other shards waits behind that of this one.
+#[tokio::test]
+async fn upkeep_does_not_wait_for_the_disk_behind_a_base_that_is_abandoned() {
+    let disk = SimulatedDisk::new(1);
+    let group = open(&disk, Config::default()).await;
+
+    disk.hold_syncs();
+    let mut abandoned = pin!(group.abandon_base());
+    let waits = unconstrained(abandoned.as_mut()).now_or_never().is_none();
+    let kept_up = timeout(IN_TIME, group.upkeep(u64::MAX)).await;
+    disk.release_syncs();
+
+    assert!(waits);
+    kept_up.unwrap().unwrap();
+    timeout(IN_TIME, abandoned).await.unwrap().unwrap();
+    group.stop().await;
+}
+
 /// It would lie behind the mark of what was forgotten.
 #[tokio::test]
 async fn cleaning_writes_no_more_of_a_replica_that_is_let_go_of() {

@@ -62,9 +62,9 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Forgets what came in for a state, of a log that has nothing else and stays in use; returns when that is on the disk. To
-    /// give it free is not enough: a start finds it again, and takes it for the entries that have got its indexes since.
-    pub(crate) async fn forget_kept(&self) -> io::Result<()> {
+    /// Forgets what came in for a state, of a log that has nothing else and stays in use; gives what waits until that is on
+    /// the disk. To give it free is not enough: a start finds it again, and takes it for the entries that have got its indexes since.
+    pub(crate) fn forget_kept(&self) -> io::Result<impl Future<Output = io::Result<()>>> {
         let (tell, told) = told();
         {
             let mut index = self.index();
@@ -78,7 +78,7 @@ impl GroupLog {
             let mark = self.write(self.mark(FORGET, last), tell)?;
             self.release_after(mark, index.marked_forgotten(last, mark));
         }
-        self.synced(told).await
+        Ok(self.synced(told))
     }
 
     pub(super) fn write_vote(
