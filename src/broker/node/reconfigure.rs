@@ -130,15 +130,25 @@ impl Inner {
     /// Makes the members of a shard that this node leads those that are wanted, in the shard's turn.
     async fn reconfigure_shard(&self, shard: u32, replica: &Replica) {
         let Ok(_one_at_a_time) = replica.reconfiguring.try_lock() else { return };
-        let Ok(_turn) = self.turns_to_fill.acquire().await else { return };
+        let Ok(turn) = self.turns_to_fill.acquire().await else { return };
         // As it is wanted now, and not when the turn was asked for.
         let Some(ShardRecord { placed_on, preferred, .. }) = self.shard_record(shard) else { return };
         let mut wanted = placed_on.clone();
         // Who leads goes last: it gives leadership away first.
         let goes = wanted.insert(self.id());
         let none = BTreeSet::new();
-        if goes && replica.group.view().has_members(&wanted, &none) {
+        let view = replica.group.view();
+        if goes && view.has_members(&wanted, &none) {
             return self.give_way(&*replica.group, preferred).await;
+        }
+        let new = &wanted - &view.voters;
+        if view.sides.len() == 1 && !new.is_empty() && new.iter().all(|node| self.is_away(*node)) {
+            // Nobody can be filled. Nor is one made a learner out of turn: back again, it would be filled with all shards at once.
+            if !new.is_subset(&view.learners) {
+                return;
+            }
+            // They may have been filled before they went.
+            drop(turn);
         }
         let is_wanted = || self.shard_record(shard).is_some_and(|now| now.placed_on == placed_on);
         // Filling takes long, and a learner holds nothing: its node may have been removed, unknown to this copy of the catalogue.
@@ -152,6 +162,11 @@ impl Inner {
                 tracing::info!(shard, ?wanted, "the shard is still being filled; others have their turn meanwhile")
             }
         }
+    }
+
+    /// Whether no lane to another node is open.
+    fn is_away(&self, node: NodeId) -> bool {
+        node != self.id() && self.links.peer(node).is_none_or(|peer| peer.is_silent())
     }
 
     pub(super) fn shard_record(&self, shard: u32) -> Option<ShardRecord> {
@@ -244,6 +259,7 @@ mod tests {
     };
 
     use ferrymq_replication::{Group, Leadership, Transport};
+    use futures::FutureExt as _;
 
     use super::*;
     use crate::{
@@ -296,6 +312,25 @@ mod tests {
         assert!(replica.group.repeat_members().await.is_ok());
     }
 
+    #[tokio::test]
+    async fn a_shard_whose_new_node_is_away_keeps_no_other_from_its_turn() {
+        let (node, queue, _) = leader().await;
+        let (wanted, none) = (BTreeSet::from([1, 2]), BTreeSet::new());
+        let record = ShardRecord { placed_on: wanted.clone(), ..node.shard_record(queue.shard).unwrap() };
+        node.catalogue.get().unwrap().group.machine().catalogue.records.shards.insert(queue.shard, record);
+        let replica = node.replica(queue.shard).unwrap();
+        assert!(node.reconfigure_shard(queue.shard, &replica).now_or_never().is_some());
+
+        // As where it went while it was being filled.
+        tokio::select! {
+            outcome = replica.group.reconfigure(&wanted, &none) => panic!("{outcome:?}"),
+            () = fixture::until(|| replica.group.view().learners.contains(&2)) => {}
+        }
+        let mut reconfigured = pin!(node.reconfigure_shard(queue.shard, &replica));
+        assert!(reconfigured.as_mut().now_or_never().is_none());
+        assert_eq!(node.turns_to_fill.available_permits(), 1);
+    }
+
     /// The other node may have been emptied and removed since this one heard of the catalogue last.
     #[tokio::test]
     async fn a_leader_tells_whom_it_is_about_to_give_a_vote_and_gives_none_by_an_old_catalogue() {
@@ -305,6 +340,7 @@ mod tests {
             let record = ShardRecord { placed_on, ..record.clone() };
             node.catalogue.get().unwrap().group.machine().catalogue.records.shards.insert(shard, record);
         };
+        let _answering = fixture::open_lanes(&node, |_| true).await;
         let learner = group_at(&other, 2, shard, other.backstage()).await;
         let group = group_at(&node, 1, shard, Way::to(learner)).await;
         let alone = BTreeSet::from([1]);
