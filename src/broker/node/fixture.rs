@@ -7,6 +7,7 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
+        mpsc,
     },
     task::Poll,
     time::Duration,
@@ -233,6 +234,19 @@ pub(super) async fn until(is_so: impl Fn() -> bool) {
         }
     };
     timeout(Duration::from_secs(30), waiting).await.unwrap();
+}
+
+/// Runs a test with only one thread for work that blocks.
+pub(super) fn with_one_thread(test: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
+    runtime.unwrap().block_on(test);
+}
+
+/// Keeps that thread busy until what this gives is dropped: as a read of the disk that takes long.
+pub(super) fn keep_thread_busy() -> mpsc::Sender<()> {
+    let (busy, freed) = mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || freed.recv());
+    busy
 }
 
 /// Runs a step of upkeep again and again, whose task waits for a catalogue that nobody leads. Pauses the clock.

@@ -23,10 +23,13 @@ impl Inner {
             turns.tick().await;
             self.store.upkeep();
             // Once for all of the turn: until its end, what was written again counts as of no use where it lay.
-            let clean_before = self.store.clean_before();
-            // Cleaning can take minutes, and a start applies all that came since the last snapshots.
-            beside(self.shorten_and_clean(clean_before), || self.shorten_logs(clean_before)).await;
+            self.turn_of_logs(self.store.clean_before()).await;
         }
+    }
+
+    async fn turn_of_logs(&self, clean_before: u64) {
+        // Cleaning can take minutes, and a start applies all that came since the last snapshots.
+        beside(self.shorten_and_clean(clean_before), || self.shorten_logs(clean_before)).await;
     }
 
     async fn shorten_and_clean(&self, clean_before: u64) {
@@ -75,11 +78,16 @@ async fn beside<F: Future<Output = ()>>(work: impl Future<Output = ()>, other: i
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
+    use std::{cell::Cell, collections::BTreeSet, path::Path, pin::pin};
 
-    use tokio::time::{Instant, sleep};
+    use futures::FutureExt as _;
+    use tokio::{
+        task::coop::unconstrained,
+        time::{Instant, sleep},
+    };
 
     use super::*;
+    use crate::{identity::Membership, node::fixture};
 
     #[tokio::test(start_paused = true)]
     async fn logs_are_shortened_while_a_long_cleaning_lasts_and_a_short_one_waits_for_nothing() {
@@ -94,5 +102,32 @@ mod tests {
         // It ends during the third.
         beside(sleep(SHORTEN * 7 / 2), shorten).await;
         assert_eq!(shortened.get(), 3);
+    }
+
+    #[test]
+    fn a_snapshot_of_the_catalogue_is_begun_while_a_shard_is_still_being_cleaned() {
+        fixture::with_one_thread(async {
+            let node = fixture::node().await;
+            node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+            fixture::catalogue_of(&node).await;
+            // Without a majority it applies nothing, and makes no snapshot: its entry is written again.
+            node.open_replica(1, Some(BTreeSet::from([1, 2, 3]))).await.unwrap();
+            fixture::until(|| !node.replica(1).unwrap().group.is_blank()).await;
+            let has_snapshot = || !node.settings.disk.list(Path::new("/data/snapshots")).unwrap().is_empty();
+            assert!(!has_snapshot());
+
+            let busy = fixture::keep_thread_busy();
+            let mut turn = pin!(unconstrained(node.turn_of_logs(u64::MAX)));
+            assert!(turn.as_mut().now_or_never().is_none());
+            // It had nothing when the cleaning passed it.
+            fixture::lead_catalogue(&node).await;
+            tokio::time::pause();
+            tokio::time::advance(2 * SHORTEN).await;
+            tokio::time::resume();
+            assert!(turn.as_mut().now_or_never().is_none());
+            // The turn gets no further, so its cleaning never ends.
+            drop(busy);
+            fixture::until(has_snapshot).await;
+        });
     }
 }
