@@ -62,7 +62,7 @@ impl Inner {
 
 /// Does the `work`, and the other thing after each [`SHORTEN`] for as long as that lasts. Neither is cut off: a purge that was noted,
 /// and not asked for, is not asked for again.
-async fn beside<F: Future<Output = ()>>(work: impl Future<Output = ()>, other: impl Fn() -> F) {
+pub(super) async fn beside<F: Future<Output = ()>>(work: impl Future<Output = ()>, other: impl Fn() -> F) {
     let (lasts, mut ended) = oneshot::channel::<()>();
     let working = async move {
         work.await;

@@ -13,7 +13,8 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
-    Inner, currency::Currency, inner::OpenCatalogue, removals::Removals, shard_queues::UnderWay, succession::Succession,
+    Inner, currency::Currency, inner::OpenCatalogue, removals::Removals, shard_queues::UnderWay, short_logs::beside,
+    succession::Succession,
 };
 use crate::{
     catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, ShardRecord},
@@ -192,7 +193,7 @@ impl Inner {
             }
             self.sync_links().await;
             self.raise_level().await;
-            self.open_replicas(&mut not_opened, &removals).await;
+            beside(self.open_replicas(&mut not_opened, &removals), || self.keep_up_while_opening()).await;
             self.set_clocks();
             self.keep_members();
             if seldom.elapsed() >= SOMETIMES {
@@ -210,6 +211,15 @@ impl Inner {
                 self.leave_shards(&mut removals).await;
                 self.heal().await;
             }
+        }
+    }
+
+    /// What does not wait until all replicas are open, which can take minutes. None of it opens or removes one, or judges by one
+    /// that is not open.
+    async fn keep_up_while_opening(&self) {
+        if !self.is_stopping() && !self.is_outgrown() {
+            self.sync_links().await;
+            self.keep_members();
         }
     }
 
@@ -395,7 +405,7 @@ mod tests {
     use crate::{
         catalogue::{Restoration, ShardSource, Upto},
         link::Notice,
-        node::fixture::{catalogue_of, node},
+        node::fixture::{self, catalogue_of, node},
     };
 
     /// As after a power loss: the other one has less of the log, so only this one can lead, and only by that one's vote.
@@ -518,5 +528,19 @@ mod tests {
         assert!(is_ahead(1), "it was open when they told their time");
         node.open_replica(2, None).await.unwrap();
         assert!(is_ahead(2), "it was opened after that");
+    }
+
+    #[test]
+    fn a_shard_that_is_open_is_looked_after_while_another_takes_long_to_open() {
+        fixture::with_one_thread(async {
+            let (node, queue, _) = fixture::leader().await;
+            fixture::lead_catalogue(&node).await;
+            // It has nothing to write from now on, for which it would need that thread.
+            node.sync_links().await;
+            let _busy = fixture::keep_thread_busy();
+            node.spawn(node.clone().keep_up());
+            fixture::until(|| node.shard_record(queue.shard).is_some_and(|record| record.begun)).await;
+            assert!(node.all_replicas().len() == 1 && node.shard_records().len() > 1);
+        });
     }
 }
