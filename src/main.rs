@@ -157,7 +157,7 @@ async fn broker(configuration: Configuration) -> anyhow::Result<()> {
     let zone = env::var("FERRYMQ_ZONE").ok().filter(|zone| !zone.is_empty());
     let mut stop = pin!(asked_to_stop());
     // Not dropped half done, while tasks that it has spawned go on.
-    let start = pin!(ferrymq_server::start(configuration, ordinal, zone));
+    let mut start = ferrymq_server::start(configuration, ordinal, zone);
     let running = tokio::select! {
         // It listens first: the first process of a container gets no signal that it does not listen for.
         biased;
@@ -166,7 +166,7 @@ async fn broker(configuration: Configuration) -> anyhow::Result<()> {
             // To return would be to wait for the thread that opens the journal. It has no clients to let go yet.
             std::process::exit(0)
         }
-        started = start => started?,
+        started = &mut start => started?,
     };
     running.when_it_hangs(|reason| {
         eprintln!("ferrymq: cannot go on: {reason}");

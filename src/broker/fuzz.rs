@@ -1,7 +1,6 @@
 //! Any bytes as what other nodes say, and as what is kept of the catalogue and of permissions, for `cargo xtask fuzz`.
 
 use std::{
-    io,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -15,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 
 use crate::{
     catalogue::{CatalogueMachine, Command, NodeRecord},
-    link::{Call, Hello, Listener, Notice, Receive, Reply, Stream, Tell, decode, encode, listen},
+    link::{Accepting, Call, Hello, Listener, Notice, Receive, Reply, Stream, Tell, decode, encode, listen},
     rights::Pattern,
 };
 
@@ -69,11 +68,13 @@ impl Receive for Ear {
 struct Only(Option<Stream>);
 
 impl Listener for Only {
-    async fn accept(&mut self) -> io::Result<(Stream, String)> {
-        match self.0.take() {
-            Some(stream) => Ok((stream, "another node".to_owned())),
-            None => std::future::pending().await,
-        }
+    fn accept(&mut self) -> Accepting<'_> {
+        Box::pin(async move {
+            match self.0.take() {
+                Some(stream) => Ok((stream, "another node".to_owned())),
+                None => std::future::pending().await,
+            }
+        })
     }
 }
 
@@ -100,7 +101,7 @@ pub async fn link(input: &[u8]) -> usize {
         let _ = answers.read_to_end(&mut Vec::new()).await;
     };
     tokio::select! {
-        () = listen(Only(Some(stream)), ear.clone()) => {}
+        () = listen(Box::new(Only(Some(stream))), ear.clone()) => {}
         () = talk => {}
     }
     let heard = std::mem::take(&mut *ear.0.lock().unwrap_or_else(PoisonError::into_inner));

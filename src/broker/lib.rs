@@ -52,7 +52,7 @@ pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, 
 pub use ferrymq_replication::Timing;
 use ferrymq_replication::majority;
 pub use identity::IdentityError;
-pub use link::{Connecting, Listener, Lookup, Network, Stream, Tcp, resolve, without_lookup};
+pub use link::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, resolve, without_lookup};
 #[cfg(feature = "simulation")]
 pub use node::ReplicaState;
 pub use node::{

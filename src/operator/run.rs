@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::LocalBoxFuture;
 use kube::{Client, Config, client::ClientBuilder};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -29,7 +30,11 @@ const WATCH: Duration = Duration::from_secs(330);
 /// # Errors
 ///
 /// [`OperatorError`] where it cannot start, or has lost its lease; Kubernetes starts it again.
-pub async fn run(settings: Settings) -> Result<(), OperatorError> {
+pub fn run(settings: Settings) -> LocalBoxFuture<'static, Result<(), OperatorError>> {
+    Box::pin(connect_and_work(settings))
+}
+
+async fn connect_and_work(settings: Settings) -> Result<(), OperatorError> {
     let config = Config::infer().await.map_err(OperatorError::Configuration)?;
     let metrics = Metrics::default();
     let client = |config| {

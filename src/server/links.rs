@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use ferrymq_amqp::Complaints;
-use ferrymq_broker::{Connecting, Listener, Lookup, Network, Stream, resolve};
+use ferrymq_broker::{Accepting, Connecting, Listener, Lookup, Network, Stream, resolve};
 use ferrymq_core::{MostPlaces, Places, unless_lost};
 use ferrymq_tls::{AcceptError, ClusterSide, Reloaded, ServerName};
 use tokio::{
@@ -70,12 +70,14 @@ impl SecureListener {
 }
 
 impl Listener for SecureListener {
-    async fn accept(&mut self) -> io::Result<(Stream, String)> {
-        match self.accepted.recv().await {
-            Some(accepted) => Ok(accepted),
-            // Whoever accepts goes on until this is dropped.
-            None => std::future::pending().await,
-        }
+    fn accept(&mut self) -> Accepting<'_> {
+        Box::pin(async move {
+            match self.accepted.recv().await {
+                Some(accepted) => Ok(accepted),
+                // Whoever accepts goes on until this is dropped.
+                None => std::future::pending().await,
+            }
+        })
     }
 }
 

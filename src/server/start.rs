@@ -12,6 +12,7 @@ use ferrymq_amqp::Complaints;
 use ferrymq_broker::{Network, Node, Settings, Tcp};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_management::{EmptyToken, Token};
+use futures::future::BoxFuture;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 
 use crate::{
@@ -121,7 +122,19 @@ pub struct Running {
 /// # Errors
 ///
 /// [`StartError`].
-pub async fn start(configuration: Configuration, ordinal: u32, zone: Option<String>) -> Result<Running, StartError> {
+pub fn start(
+    configuration: Configuration,
+    ordinal: u32,
+    zone: Option<String>,
+) -> BoxFuture<'static, Result<Running, StartError>> {
+    Box::pin(open_and_listen(configuration, ordinal, zone))
+}
+
+async fn open_and_listen(
+    configuration: Configuration,
+    ordinal: u32,
+    zone: Option<String>,
+) -> Result<Running, StartError> {
     let descriptors = Descriptors::raise();
     let path = configuration.token_file.clone();
     let token = fs::read_to_string(&path).map_err(|source| StartError::TokenFile { path: path.clone(), source })?;

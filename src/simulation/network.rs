@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_broker::{Listener, Lookup, Network, Stream, without_lookup};
+use ferrymq_broker::{Accepting, Listener, Lookup, Network, Stream, without_lookup};
 use ferrymq_testkit::Chance;
 use tokio::{sync::mpsc, time::Instant};
 
@@ -262,12 +262,14 @@ impl Network for View {
 pub(crate) struct Door(mpsc::UnboundedReceiver<Stream>);
 
 impl Listener for Door {
-    async fn accept(&mut self) -> io::Result<(Stream, String)> {
-        match self.0.recv().await {
-            Some(stream) => Ok((stream, "a simulated link".to_owned())),
-            // Closed with its process.
-            None => std::future::pending().await,
-        }
+    fn accept(&mut self) -> Accepting<'_> {
+        Box::pin(async move {
+            match self.0.recv().await {
+                Some(stream) => Ok((stream, "a simulated link".to_owned())),
+                // Closed with its process.
+                None => std::future::pending().await,
+            }
+        })
     }
 }
 

@@ -90,7 +90,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::link::{Hello, Listener, Lookup, Network, Peer, Receive, Stream, listen, without_lookup};
+    use crate::link::{Accepting, Hello, Listener, Lookup, Network, Peer, Receive, Stream, listen, without_lookup};
 
     const SECOND: Duration = Duration::from_secs(1);
     const LIMIT: Duration = Duration::from_secs(5);
@@ -149,9 +149,11 @@ mod tests {
     struct FarEnds(mpsc::UnboundedReceiver<Stream>);
 
     impl Listener for FarEnds {
-        async fn accept(&mut self) -> io::Result<(Stream, String)> {
-            let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
-            Ok((stream, String::new()))
+        fn accept(&mut self) -> Accepting<'_> {
+            Box::pin(async move {
+                let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
+                Ok((stream, String::new()))
+            })
         }
     }
 
@@ -160,7 +162,7 @@ mod tests {
         let (made, far_ends) = mpsc::unbounded_channel();
         let network: Arc<dyn Network> = Arc::new(Narrow(made));
         let done = Arc::new(Done::default());
-        tokio::spawn(listen(FarEnds(far_ends), done.clone()));
+        tokio::spawn(listen(Box::new(FarEnds(far_ends)), done.clone()));
         let peer = Peer::dial(&network, 2, String::new(), Hello::default(), &done);
         sleep(SECOND * 60).await;
         assert!(peer.is_reachable());

@@ -95,7 +95,7 @@ impl<R: Receive> Drop for Connected<'_, R> {
 }
 
 /// Takes connections until it is dropped.
-pub(crate) async fn listen<R: Receive>(mut listener: impl Listener, receiver: Arc<R>) {
+pub(crate) async fn listen<R: Receive>(mut listener: Box<dyn Listener>, receiver: Arc<R>) {
     let mut connections = JoinSet::new();
     let lanes = Arc::new(Lanes::default());
     let lately = Lately::default();

@@ -42,7 +42,7 @@ pub(crate) use dial::{Peer, ask, find, is_another_node, who_is_at};
 pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
 pub use names::resolve;
-pub use network::{Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
+pub use network::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 
 /// What a node does with what comes in. Implemented once, by the node.
 pub(crate) trait Receive: Send + Sync + 'static {

@@ -31,6 +31,8 @@ impl TryFrom<TcpStream> for Stream {
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
 /// The lookup of a name, which gives a connection to where that leads.
 pub type Lookup<'a> = Pin<Box<dyn Future<Output = io::Result<Connecting<'a>>> + Send + 'a>>;
+/// The wait for the next connection, and where it comes from, for people.
+pub type Accepting<'a> = Pin<Box<dyn Future<Output = io::Result<(Stream, String)>> + Send + 'a>>;
 
 /// How a node reaches others.
 pub trait Network: Send + Sync + 'static {
@@ -51,8 +53,8 @@ pub fn without_lookup<'a>(connecting: impl Future<Output = io::Result<Stream>> +
 
 /// Where a node is reached by others.
 pub trait Listener: Send + 'static {
-    /// The next connection, and where it comes from, for people. Nothing is lost where this is dropped.
-    fn accept(&mut self) -> impl Future<Output = io::Result<(Stream, String)>> + Send;
+    /// The next connection. Nothing is lost where this is dropped.
+    fn accept(&mut self) -> Accepting<'_>;
 }
 
 /// The operating system's network.
@@ -71,13 +73,15 @@ impl Network for Tcp {
 }
 
 impl Listener for TcpListener {
-    async fn accept(&mut self) -> io::Result<(Stream, String)> {
-        loop {
-            let (socket, address) = Self::accept(self).await?;
-            match Stream::try_from(socket) {
-                Ok(stream) => return Ok((stream, address.to_string())),
-                Err(error) => tracing::debug!(%address, %error, "a link ended before it began"),
+    fn accept(&mut self) -> Accepting<'_> {
+        Box::pin(async move {
+            loop {
+                let (socket, address) = Self::accept(self).await?;
+                match Stream::try_from(socket) {
+                    Ok(stream) => return Ok((stream, address.to_string())),
+                    Err(error) => tracing::debug!(%address, %error, "a link ended before it began"),
+                }
             }
-        }
+        })
     }
 }

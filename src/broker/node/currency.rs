@@ -212,7 +212,7 @@ mod tests {
     use super::*;
     use crate::{
         identity::Membership,
-        link::{Listener, Lookup, Network, Stream, listen, without_lookup},
+        link::{Accepting, Listener, Lookup, Network, Stream, listen, without_lookup},
         node::{
             OpenSession, Settings,
             fixture::{catalogue_of, node, node_with, settings},
@@ -236,9 +236,11 @@ mod tests {
     struct FarEnds(mpsc::UnboundedReceiver<Stream>);
 
     impl Listener for FarEnds {
-        async fn accept(&mut self) -> io::Result<(Stream, String)> {
-            let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
-            Ok((stream, String::new()))
+        fn accept(&mut self) -> Accepting<'_> {
+            Box::pin(async move {
+                let stream = self.0.recv().await.ok_or(io::ErrorKind::BrokenPipe)?;
+                Ok((stream, String::new()))
+            })
         }
     }
 
@@ -253,7 +255,7 @@ mod tests {
             catalogue_of(it).await;
         }
         pause();
-        tokio::spawn(listen(FarEnds(far_ends), other.clone()));
+        tokio::spawn(listen(Box::new(FarEnds(far_ends)), other.clone()));
         own.link_to(BTreeMap::from([(2, 1)]));
         let (events, told) = events();
         own.sessions().insert(1, OpenSession { user: "app".into(), number: None, events, owned: BTreeMap::new() });

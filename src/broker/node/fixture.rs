@@ -217,7 +217,7 @@ impl Receive for Lanes {
 pub(super) async fn open_lanes(node: &Arc<Inner>, opens: fn(&Hello) -> bool) -> JoinHandle<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let listening = tokio::spawn(listen(listener, Arc::new(Lanes(opens))));
+    let listening = tokio::spawn(listen(Box::new(listener), Arc::new(Lanes(opens))));
     // Node 3 is not there: another one answers at its place.
     let wanted = HashMap::from([(2, address.clone()), (3, address)]);
     let network = &node.settings.network;

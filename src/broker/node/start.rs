@@ -12,6 +12,7 @@ use std::{
 use ferrymq_core::{Event, Memory, Refusal};
 use ferrymq_journal::{Disk, DiskWait, Options};
 use ferrymq_replication::{Damage, DiskReader, OpenError, Timing};
+use futures::future::BoxFuture;
 use tokio::{
     sync::watch,
     time::{interval, timeout},
@@ -163,7 +164,19 @@ impl Node {
     /// # Errors
     ///
     /// [`StartError`]: its data cannot be opened.
-    pub async fn start(settings: Settings, links: impl Listener) -> Result<Self, StartError> {
+    pub fn start(settings: Settings, links: impl Listener) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::start_compiled_here(settings, Box::new(links))
+    }
+
+    /// Not generic, and not `async`: docs/decisions/0059-compiled-once.md.
+    fn start_compiled_here(
+        settings: Settings,
+        links: Box<dyn Listener>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::open_and_listen(settings, links))
+    }
+
+    async fn open_and_listen(settings: Settings, links: Box<dyn Listener>) -> Result<Self, StartError> {
         let opened = data::open_when_free(&settings).await?;
         let reader = DiskReader::start("log-reader").map_err(StartError::Reader)?;
         let inner = Inner::new(settings, opened, reader);

@@ -26,6 +26,7 @@ mod restore;
 mod target;
 
 use ferrymq_admin_api::{CallError, Client, Formation, Reason};
+use futures::future::LocalBoxFuture;
 
 pub use arguments::{Arguments, Command, Journal};
 pub use backup::{ArchiveArguments, BackupArguments, BackupCommand, BackupError, Moment};
@@ -105,7 +106,11 @@ impl From<CallError> for CtlError {
 /// # Errors
 ///
 /// [`CtlError`].
-pub async fn run(arguments: &Arguments) -> Result<Answer, CtlError> {
+pub fn run(arguments: &Arguments) -> LocalBoxFuture<'_, Result<Answer, CtlError>> {
+    Box::pin(carry_out(arguments))
+}
+
+async fn carry_out(arguments: &Arguments) -> Result<Answer, CtlError> {
     let client = || target::client(arguments);
     Ok(match &arguments.command {
         Command::Node => print::node(&client()?.node().await?).into(),

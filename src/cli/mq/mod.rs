@@ -34,6 +34,8 @@ mod view;
 
 use std::io::Write;
 
+use futures::future::LocalBoxFuture;
+
 pub use arguments::{Arguments, Command, Format};
 pub use error::PluginError;
 
@@ -56,7 +58,15 @@ pub enum Ended {
 /// # Errors
 ///
 /// [`PluginError`], with what to do.
-pub async fn run(arguments: &Arguments, out: &mut impl Write, terminal: bool) -> Result<Ended, PluginError> {
+pub fn run<'a>(
+    arguments: &'a Arguments,
+    mut out: &'a mut dyn Write,
+    terminal: bool,
+) -> LocalBoxFuture<'a, Result<Ended, PluginError>> {
+    Box::pin(async move { carry_out(arguments, &mut out, terminal).await })
+}
+
+async fn carry_out(arguments: &Arguments, out: &mut impl Write, terminal: bool) -> Result<Ended, PluginError> {
     let access = Access::new(arguments).await?;
     let paint = Paint::new(terminal);
     match &arguments.command {

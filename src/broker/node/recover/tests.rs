@@ -37,7 +37,7 @@ async fn a_node_that_has_not_opened_its_catalogue_yet_is_not_taken_for_one_that_
     node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let place = u32::from(listener.local_addr().unwrap().port());
-    node.spawn(link::listen(listener, node.clone()));
+    node.spawn(link::listen(Box::new(listener), node.clone()));
     assert!(matches!(node.look_for(2, place).await, Found::Empty));
 
     let machine = Arc::new(std::sync::Mutex::new(CatalogueMachine::new().0));
@@ -121,7 +121,7 @@ async fn a_node_that_is_behind_passes_over_one_that_has_more_only_where_that_was
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // It answers at every ordinal: at its own, and at those that the other one does not know.
     let peer_address = listener.local_addr().unwrap().to_string();
-    ahead.spawn(link::listen(listener, ahead.clone()));
+    ahead.spawn(link::listen(Box::new(listener), ahead.clone()));
 
     let behind = node_with(Settings { ordinal: 1, peer_address, ..settings(&SimulatedDisk::new(2)) }).await;
     behind.set_membership(Membership { cluster_id: "test".into(), node: 2, peers: Vec::new() }).await.unwrap();
@@ -188,7 +188,7 @@ async fn a_node_that_missed_new_voters_says_to_wait_only_where_those_that_are_th
         for (number, has) in (2..).zip(there) {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             nodes.insert(number, u32::from(listener.local_addr().unwrap().port()));
-            node.spawn(link::listen(listener, Arc::new(has)));
+            node.spawn(link::listen(Box::new(listener), Arc::new(has)));
         }
         match node.who_is_left(&nodes, &group).await {
             Err(PlacementRefusal::Unavailable(why)) if waits => assert!(why.starts_with("enough"), "{case}: {why}"),
@@ -219,7 +219,7 @@ async fn a_cluster_does_not_go_on_without_a_node_that_the_last_dry_run_named() {
 
     let found = tokio::select! {
         found = node.recover(true) => found.unwrap(),
-        () = link::listen(listener, Arc::new(Has(5, (1, 1), (1..=5).collect()))) => panic!("it listens for ever"),
+        () = link::listen(Box::new(listener), Arc::new(Has(5, (1, 1), (1..=5).collect()))) => panic!("it listens for ever"),
     };
     assert!(found.others.contains(&format!("broker {place} has its data, and goes on with it")), "{found:?}");
     let told = node.recover(false).await;
