@@ -19,6 +19,7 @@
 //! | `sealer.rs` | the one thread that makes such objects, and reads them |
 //! | `key.rs` | [`Key`]: what objects are encrypted with |
 //! | `destination.rs` | [`Destination`]: writes once, reads, lists; what went wrong, in words |
+//! | `store.rs` | how the library is set up for each kind of place |
 //! | `directory.rs` | no link below the root of a directory is followed |
 //! | `turns.rs` | calls to a directory take turns: one that hangs has few threads |
 //! | `place.rs` | [`Place`]: which store or directory |
@@ -44,6 +45,7 @@ mod log_part;
 mod place;
 mod sealed;
 mod sealer;
+mod store;
 mod turns;
 
 pub use archive::{Archive, ArchiveError};
