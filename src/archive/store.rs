@@ -38,7 +38,8 @@ pub(crate) fn store_of(place: &Place) -> object_store::Result<Arc<dyn ObjectStor
                 }
                 None => AmazonS3Builder::from_env(),
             };
-            builder = builder.with_bucket_name(bucket).with_retry(retry);
+            // Objects are deleted one at a time, and not every store knows the request for many.
+            builder = builder.with_bucket_name(bucket).with_retry(retry).with_disable_bulk_delete(true);
             let plain = endpoint.as_ref().is_some_and(|endpoint| endpoint.starts_with("http:"));
             builder = builder.with_client_options(client.with_allow_http(plain));
             if let Some(endpoint) = endpoint {
@@ -71,4 +72,65 @@ pub(crate) fn store_of(place: &Place) -> object_store::Result<Arc<dyn ObjectStor
 
 fn below(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
     if prefix.is_empty() { Arc::new(store) } else { Arc::new(PrefixStore::new(store, prefix)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use tokio::{
+        io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink},
+        join,
+        net::TcpListener,
+        time::{pause, resume, sleep},
+    };
+
+    use super::*;
+    use crate::{Destination, Secret};
+
+    /// A destination that speaks S3, and where its requests arrive.
+    async fn store() -> (Destination, TcpListener) {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let place = Place::S3 {
+            bucket: "backups".to_owned(),
+            prefix: "shop".to_owned(),
+            endpoint: Some(format!("http://{}", listener.local_addr().unwrap())),
+            region: None,
+            credentials: Some(("ferry".to_owned(), Secret::new("secret".to_owned()))),
+            authorities: None,
+        };
+        (Destination::open(place).unwrap(), listener)
+    }
+
+    /// Answers one request with so many bytes, and gives its head. The end of the answer comes after so many seconds.
+    async fn answer(listener: &TcpListener, bytes: usize, seconds: u64) -> String {
+        let mut socket = BufReader::new(listener.accept().await.unwrap().0);
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            assert_ne!(socket.read_line(&mut head).await.unwrap(), 0, "{head}");
+        }
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let length: u64 = length.map_or(0, |length| length.parse().unwrap());
+        copy(&mut (&mut socket).take(length), &mut sink()).await.unwrap();
+        let fields = "etag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close";
+        let mut whole = format!("HTTP/1.1 200 OK\r\n{fields}\r\ncontent-length: {bytes}\r\n\r\n").into_bytes();
+        whole.resize(whole.len() + bytes, 0);
+        let (most, end) = whole.split_at(whole.len() - 1);
+        socket.write_all(most).await.unwrap();
+        // Only for this: a paused clock does not wait for sockets.
+        pause();
+        sleep(Duration::from_secs(seconds)).await;
+        resume();
+        // Who asked may have given up.
+        let _ = socket.write_all(end).await;
+        head
+    }
+
+    #[tokio::test]
+    async fn an_object_is_deleted_by_the_request_that_every_store_knows() {
+        let (destination, listener) = store().await;
+        let (deleted, head) = join!(destination.delete("part"), answer(&listener, 0, 0));
+        assert!(head.starts_with("DELETE /backups/shop/part "), "{head}");
+        deleted.unwrap();
+    }
 }
