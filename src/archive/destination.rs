@@ -14,12 +14,15 @@ use crate::{
     Place,
     directory::Directory,
     sealed::MOST_BYTES,
-    store::store_of,
+    store::{REQUEST_WITHIN, store_of},
     turns::{Objects, Turns},
 };
 
-/// How long one call may take, whatever hangs.
+/// How long one call may take, whatever hangs, unless it writes or reads an object.
 const CALL_WITHIN: Duration = Duration::from_secs(60);
+/// For each so many bytes of an object there is the time of a request: 0.56 Mbit/s. A message of 16 MiB is then through, or has
+/// failed, within the five minutes after which a backup that does not get on is given up.
+const BYTES_IN_TIME: u64 = 2 << 20;
 /// The most bytes of an object: its content may be of a kind that compression makes no smaller.
 const MOST_OBJECT_BYTES: u64 = MOST_BYTES as u64 + (1 << 20);
 /// The most bytes that are kept of what a store says. A proxy answers with a whole page, and a broker's status, of which only so
@@ -34,6 +37,9 @@ const MOST_SENTENCE_BYTES: usize = 1 << 10;
 pub struct Destination {
     place: Arc<Place>,
     store: Arc<dyn ObjectStore>,
+    /// The same, to write and read objects. Its requests have no time limit, as the library has one for all sizes: see
+    /// [`Self::time_for`].
+    transfers: Arc<dyn ObjectStore>,
     turns: Turns,
     /// None at a store, which has no links.
     directory: Option<Directory>,
@@ -95,7 +101,8 @@ impl Destination {
             reason: sentence_of(&error),
             trouble: Trouble::Invalid,
         };
-        let store = store_of(&place).map_err(invalid)?;
+        let store = store_of(&place, Some(REQUEST_WITHIN)).map_err(invalid)?;
+        let transfers = store_of(&place, None).map_err(invalid)?;
         let directory = match &place {
             Place::Directory { path } => Some(Directory::at(path).map_err(invalid)?),
             Place::S3 { .. } | Place::Gcs { .. } | Place::Azure { .. } => None,
@@ -104,6 +111,7 @@ impl Destination {
             turns: Turns::at(&place),
             place: Arc::new(place),
             store,
+            transfers,
             directory,
             #[cfg(feature = "simulation")]
             hindrances: Arc::default(),
@@ -115,10 +123,11 @@ impl Destination {
     #[must_use]
     pub fn in_memory() -> (Self, Arc<crate::Hindrances>) {
         let (place, hindrances) = (Place::Directory { path: "memory".into() }, Arc::default());
-        let store = Arc::new(object_store::memory::InMemory::new());
+        let store: Arc<dyn ObjectStore> = Arc::new(object_store::memory::InMemory::new());
         (
             Self {
                 place: Arc::new(place),
+                transfers: store.clone(),
                 store,
                 turns: Turns::default(),
                 directory: None,
@@ -140,10 +149,11 @@ impl Destination {
         self.hindrances.hold_up(name).await;
         let action = format!("write {name}");
         let path = self.path(&action, name)?;
-        let (store, options) = (self.store.clone(), PutOptions::from(PutMode::Create));
+        let (store, options) = (self.transfers.clone(), PutOptions::from(PutMode::Create));
+        let limit = self.time_for(object.len() as u64);
         let write = self
             .checked_call(path.clone(), async move { store.put_opts(&path, PutPayload::from(object), options).await });
-        match self.within(&action, write).await? {
+        match self.within_limit(limit, &action, write).await? {
             Ok(_) => Ok(Put::Written),
             // The library says so of every 409, by which a store also refuses a write that meets another request, and keeps none.
             Err(conflict @ object_store::Error::AlreadyExists { .. }) => match self.is_there(&action, name).await? {
@@ -180,20 +190,17 @@ impl Destination {
     pub(crate) async fn get(&self, name: &str) -> Result<Bytes, DestinationError> {
         let action = format!("read {name}");
         let path = self.path(&action, name)?;
-        let store = self.store.clone();
-        let read = self.checked_call(path.clone(), async move {
-            let found = store.get(&path).await?;
-            let size = found.meta.size;
-            Ok::<_, object_store::Error>(if size > MOST_OBJECT_BYTES { Err(size) } else { Ok(found.bytes().await?) })
-        });
-        match self.within(&action, read).await? {
-            Ok(Ok(object)) => Ok(object),
-            Ok(Err(size)) => {
-                let reason = format!("it has {size} bytes, and the most is {MOST_OBJECT_BYTES}");
-                Err(self.trouble(action, reason, Trouble::TooLarge))
-            }
-            Err(error) => Err(self.error(action, &error)),
+        let store = self.transfers.clone();
+        let find = self.checked_call(path.clone(), async move { store.get(&path).await });
+        let found = self.within_limit(self.time_for(0), &action, find).await?;
+        let found = found.map_err(|error| self.error(action.clone(), &error))?;
+        let size = found.meta.size;
+        if size > MOST_OBJECT_BYTES {
+            let reason = format!("it has {size} bytes, and the most is {MOST_OBJECT_BYTES}");
+            return Err(self.trouble(action, reason, Trouble::TooLarge));
         }
+        let read = self.turns.call(found.bytes());
+        self.within_limit(self.time_for(size), &action, read).await?.map_err(|error| self.error(action, &error))
     }
 
     /// Deletes an object; success where there is none.
@@ -311,16 +318,32 @@ impl Destination {
         Box::pin(all.try_filter(move |object| ready(may_be_of_archive(&listed, &object.location))))
     }
 
+    /// How long it may take to write or read so many bytes. No part is smaller than a message, so with one limit for all, a slow
+    /// way would never take a large one, nor what comes behind it.
+    fn time_for(&self, bytes: u64) -> Duration {
+        let least = if self.directory.is_some() { CALL_WITHIN } else { REQUEST_WITHIN };
+        least.max(Duration::from_secs(REQUEST_WITHIN.as_secs() * bytes.div_ceil(BYTES_IN_TIME)))
+    }
+
     async fn within<T>(&self, action: &str, call: impl Future<Output = T>) -> Result<T, DestinationError> {
+        self.within_limit(CALL_WITHIN, action, call).await
+    }
+
+    async fn within_limit<T>(
+        &self,
+        limit: Duration,
+        action: &str,
+        call: impl Future<Output = T>,
+    ) -> Result<T, DestinationError> {
         #[cfg(feature = "simulation")]
         if self.hindrances.is_away() {
             return Err(self.trouble(action.to_owned(), "it is out of reach".to_owned(), Trouble::Failed));
         }
         let late = |_| {
-            let reason = format!("there was no answer within {} s", CALL_WITHIN.as_secs());
+            let reason = format!("there was no answer within {} s", limit.as_secs());
             self.trouble(action.to_owned(), reason, Trouble::Failed)
         };
-        timeout(CALL_WITHIN, call).await.map_err(late)
+        timeout(limit, call).await.map_err(late)
     }
 
     fn path(&self, action: &str, name: &str) -> Result<Path, DestinationError> {

@@ -11,14 +11,19 @@ use crate::Place;
 
 /// How long a connection to a store may take.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// How long one request may take, and how long it may be tried again before whoever called is told.
-const REQUEST_WITHIN: Duration = Duration::from_secs(30);
+/// How long a request for little may take, and how long any may be tried again before whoever called is told.
+pub(crate) const REQUEST_WITHIN: Duration = Duration::from_secs(30);
 /// How often a request is tried again, within half a second or so, before whoever called is told.
 const RETRIES: usize = 3;
 
-pub(crate) fn store_of(place: &Place) -> object_store::Result<Arc<dyn ObjectStore>> {
+/// The store at a place. `request_within` holds for each request, with all that it sends and gets; without, who calls must give up.
+pub(crate) fn store_of(place: &Place, request_within: Option<Duration>) -> object_store::Result<Arc<dyn ObjectStore>> {
     let retry = RetryConfig { max_retries: RETRIES, retry_timeout: REQUEST_WITHIN, ..RetryConfig::default() };
-    let client = ClientOptions::new().with_connect_timeout(CONNECT_WITHIN).with_timeout(REQUEST_WITHIN);
+    let client = ClientOptions::new().with_connect_timeout(CONNECT_WITHIN);
+    let client = match request_within {
+        Some(limit) => client.with_timeout(limit),
+        None => client.with_timeout_disabled(),
+    };
     // Also where the machine has no list of authorities, as in the image.
     let mut client = client.with_no_system_certificates(true);
     for authority in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
@@ -78,6 +83,7 @@ fn below(store: impl ObjectStore, prefix: &str) -> Arc<dyn ObjectStore> {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use bytes::Bytes;
     use tokio::{
         io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy, sink},
         join,
@@ -86,7 +92,9 @@ mod tests {
     };
 
     use super::*;
-    use crate::{Destination, Secret};
+    use crate::{Destination, Put, Secret, Trouble};
+
+    const LARGE: usize = 16 << 20;
 
     /// A destination that speaks S3, and where its requests arrive.
     async fn store() -> (Destination, TcpListener) {
@@ -132,5 +140,28 @@ mod tests {
         let (deleted, head) = join!(destination.delete("part"), answer(&listener, 0, 0));
         assert!(head.starts_with("DELETE /backups/shop/part "), "{head}");
         deleted.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_large_object_may_take_minutes_to_be_written_and_read() {
+        let (destination, listener) = store().await;
+        let (put, _) = join!(destination.put_new("part", Bytes::from(vec![0; LARGE])), answer(&listener, 0, 150));
+        assert_eq!(put.unwrap(), Put::Written);
+        let (object, _) = join!(destination.get("part"), answer(&listener, LARGE, 150));
+        assert_eq!(object.unwrap().len(), LARGE);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_falls_silent_is_given_up_after_half_a_minute_unless_much_is_under_way() {
+        let (destination, listener) = store().await;
+        for (bytes, seconds) in [(0, 31), (2 << 20, 31), (LARGE, 241)] {
+            let put = destination.put_new("part", Bytes::from(vec![0; bytes]));
+            let (put, _) = join!(put, answer(&listener, 0, seconds));
+            assert_eq!(put.unwrap_err().trouble, Trouble::Failed, "{bytes} bytes");
+        }
+        for (bytes, seconds) in [(0, 31), (LARGE, 241)] {
+            let (object, _) = join!(destination.get("part"), answer(&listener, bytes, seconds));
+            assert_eq!(object.map(drop).unwrap_err().trouble, Trouble::Failed, "{bytes} bytes");
+        }
     }
 }
