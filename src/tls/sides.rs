@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use rustls::{
     ClientConfig, ServerConfig,
+    client::Resumption,
     pki_types::ServerName,
-    server::WebPkiClientVerifier,
+    server::{NoServerSessionStorage, WebPkiClientVerifier},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -59,16 +60,19 @@ impl Side for ClusterSide {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider())
             .build()
             .map_err(|error| text(&error))?;
-        let links = ServerConfig::builder_with_provider(provider())
+        let mut links = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| text(&error))?
             .with_client_cert_verifier(Arc::new(OfCluster::new(verifier, name.clone())))
             .with_cert_resolver(resolver(&identity.key));
-        let dialler = ClientConfig::builder_with_provider(provider())
+        let mut dialler = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| text(&error))?
             .with_root_certificates(roots)
             .with_client_cert_resolver(resolver(&identity.key));
+        // No certificate is looked at where a session is resumed, and each gives the next: one that has expired would do for good.
+        links.session_storage = Arc::new(NoServerSessionStorage {});
+        dialler.resumption = Resumption::disabled();
         Ok(Self {
             certificate: identity.certificate.clone(),
             links: TlsAcceptor::from(Arc::new(links)),

@@ -13,11 +13,13 @@ use ferrymq_tls::{
     Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, ClientSide, ClusterSide, Files, Identity,
     IdentityError, Issued, KEY_FILE, POLL, Reloaded, ServerName, Trust, Usage,
 };
+use rustls::{ClientConfig, HandshakeKind, client::Resumption};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     time::timeout,
 };
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const NAME: &str = "orders-nodes.shop.svc";
@@ -232,6 +234,36 @@ async fn whoever_shows_no_certificate_gets_no_link() {
     };
     let (accepted, dialled) = tokio::join!(side.links.accept(far), dialled);
     assert!(accepted.is_err() && dialled.is_err());
+}
+
+/// Whether the second of two connections resumes the session of the first.
+async fn resumes(acceptor: &TlsAcceptor, connector: &TlsConnector) -> bool {
+    let mut kinds = Vec::new();
+    for _ in 0..2 {
+        let (near, far) = duplex(1 << 16);
+        let acceptor = acceptor.clone();
+        tokio::spawn(async move { echo(acceptor.accept(far).await.unwrap()).await });
+        let mut socket = connector.connect(ServerName::try_from(NAME).unwrap(), near).await.unwrap();
+        // Tickets come before the answer.
+        assert!(says_back(&mut socket).await);
+        kinds.push(socket.get_ref().1.handshake_kind());
+    }
+    kinds.contains(&Some(HandshakeKind::Resumed))
+}
+
+#[tokio::test]
+async fn neither_end_of_a_link_resumes_a_session_though_the_other_would() {
+    let authority = authority();
+    let (_one, one) = cluster_side(&issued(&authority, NAME), &authority);
+    let side = one.current().unwrap();
+    let willing = || {
+        let mut config = ClientConfig::clone(side.dialler.config());
+        config.resumption = Resumption::default();
+        TlsConnector::from(Arc::new(config))
+    };
+    assert!(resumes(&side.admin, &willing()).await, "these two would");
+    assert!(!resumes(&side.links, &willing()).await);
+    assert!(!resumes(&side.admin, &side.dialler).await);
 }
 
 async fn echo(mut socket: tokio_rustls::server::TlsStream<DuplexStream>) {
