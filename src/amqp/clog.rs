@@ -7,6 +7,9 @@
 //!
 //! Publishers can use up that memory, and keep it until the disk has room. So there is a reserve for connections that may have
 //! acknowledgements behind that frame: docs/decisions/0049-a-reserve-for-who-acknowledges.md.
+//!
+//! What a client published before it went waits on for a while, and its connection with it. Where the process takes too much
+//! memory, such connections could be what it takes: so they stay only as far as there is some of that which is set apart.
 
 use ferrymq_core::{Session, Share, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -26,6 +29,8 @@ const PUBLISHING_MARK: u64 = 2 * 1024 * 1024;
 const FREE: u64 = 8 * 1024;
 /// Memory is taken for so many at a time: frames wait all the time where a client publishes as fast as it can.
 const STEP: u64 = 16 * 1024;
+/// What a connection counts as, beside what waits of it, once it is only there for the publishes of a client that has gone.
+const LEFT_BEHIND: u64 = 64 * 1024;
 /// Bytes of [`Link::incoming`] that a connection may have in any case, over all of its channels.
 const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
 /// The most that it may have, where the budget of memory has as much.
@@ -45,6 +50,8 @@ pub(crate) struct Clog {
     reserve: Share,
     /// There was none for the next frame.
     is_short: bool,
+    /// There was none for a connection that its client has left behind: it ends at once.
+    pub(crate) must_go: bool,
 }
 
 impl Clog {
@@ -52,7 +59,7 @@ impl Clog {
         let memory = peer.memory_of_waiting.share(Work::Reading);
         let reserve = peer.reserve_of_waiting.share(Work::Reading);
         let most_incoming = budget.clamp(LEAST_INCOMING, MOST_INCOMING);
-        Self { publishing_bytes: 0, whole_bytes: 0, most_incoming, memory, reserve, is_short: false }
+        Self { publishing_bytes: 0, whole_bytes: 0, most_incoming, memory, reserve, is_short: false, must_go: false }
     }
 
     /// Whether nothing more is taken, while so many bytes wait behind requests, and so many are in [`Link::incoming`].
@@ -92,10 +99,18 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     pub(crate) fn admit_frame(&mut self) -> bool {
         let coming = if self.has_waiting() { self.next_that_may_wait() } else { None };
         let frames = self.channels.behind_bytes() + coming.unwrap_or(0);
-        let bytes = frames as u64 + self.clog.publishing_bytes;
-        let is_paid = self.clog.pay(bytes, || coming.is_some() && self.channels.can_settle());
+        let is_left = self.is_left_behind() && self.peer.memory.is_process_short();
+        let itself = if is_left { LEFT_BEHIND } else { 0 };
+        let bytes = frames as u64 + self.clog.publishing_bytes + itself;
+        let is_paid = self.clog.pay(bytes, || !is_left && coming.is_some() && self.channels.can_settle());
         self.clog.is_short = !is_paid && coming.is_some();
+        self.clog.must_go = !is_paid && is_left;
         !self.is_clogged()
+    }
+
+    /// Whether a publish is held back of a client that has gone.
+    fn is_left_behind(&self) -> bool {
+        self.ended.is_some() && self.is_held_back() && self.has_gone()
     }
 
     /// Why a client that has more than its share is held back no longer, where it is not: its messages wait for the process to

@@ -271,7 +271,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
     }
 
     /// Whether the client has gone. One that waits for the answer to its `connection.close` has not.
-    fn has_gone(&self) -> bool {
+    pub(crate) fn has_gone(&self) -> bool {
         matches!(self.ended, Some(Stop::Gone | Stop::Socket(_))) || self.wire.has_gone()
     }
 
@@ -330,7 +330,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                 return Poll::Ready(Ok(()));
             }
             let is_late = self.ends_at.as_mut().is_some_and(|at| at.as_mut().poll(cx).is_ready());
-            if let Some(stop) = self.ended.take_if(|_| is_late || !self.requests.has_waiting()) {
+            let is_over = is_late || self.clog.must_go;
+            if let Some(stop) = self.ended.take_if(|_| is_over || !self.requests.has_waiting()) {
                 let drops_some = self.is_held_back() || self.channels.behind_bytes() > 0;
                 let is_cut_short = drops_some && matches!(stop, Stop::ClosedByClient);
                 return Poll::Ready(Err(if is_cut_short { Stop::CutShort } else { stop }));
@@ -358,15 +359,13 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         .await
     }
 
-    /// Looks every so often whether the client has gone, while it is not read from. Memory is looked for anew after that.
+    /// Looks every so often whether the client has gone, while it is not read from. Memory is looked for anew after that,
+    /// also for a connection that ends soon.
     fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Stop>> {
-        if self.ended.is_some() {
-            return Poll::Pending;
-        }
         let watch = self.watch.get_or_insert_with(|| Box::pin(sleep(WATCH)));
         ready!(watch.as_mut().poll(cx));
         self.watch = None;
-        if self.wire.has_gone() {
+        if self.ended.is_none() && self.wire.has_gone() {
             // Requests that wait, and the frames behind them, may still be done; what is in the input buffer is not taken.
             self.end_soon(Stop::Gone);
         }

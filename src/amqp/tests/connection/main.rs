@@ -6,6 +6,7 @@ mod client;
 mod confirming;
 mod consuming;
 mod declaring;
+mod gone;
 mod handshake;
 mod hostile;
 mod keeping;

@@ -1,0 +1,72 @@
+//! Clients that have gone while their publishes are held back: what they leave behind keeps up no alarm.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use ferrymq_amqp::{Settings, codec::ConnectionClose};
+use ferrymq_core::{Memory, Work};
+use ferrymq_testkit::FakeBroker;
+use tokio::time::sleep;
+
+use crate::client::Client;
+
+const MOMENT: Duration = Duration::from_millis(100);
+/// Within this a connection that is not read from is looked at.
+const LOOK: Duration = Duration::from_secs(5);
+
+fn settings(memory: &Memory, waiting: &Memory) -> Settings {
+    Settings { memory: memory.clone(), memory_of_waiting: waiting.clone(), ..Settings::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn publishers_that_have_gone_stay_only_as_far_as_there_is_memory_once_the_process_is_short() {
+    for is_short_before in [true, false] {
+        let (broker, memory, waiting) = (FakeBroker::new(), Memory::new(1 << 20), Memory::new(256 << 10));
+        memory.set_process_short(is_short_before);
+        broker.hold_publishes();
+        for _ in 0..6 {
+            let mut client = Client::connected_with(&broker, settings(&memory, &waiting), 1 << 20).await;
+            client.open(1).await;
+            client.declare(1, "q").await;
+            client.publish(1, "q", b"m").await;
+        }
+        sleep(MOMENT).await;
+        if !is_short_before {
+            assert_eq!((broker.sessions(), waiting.taken()), (6, 0));
+            memory.set_process_short(true);
+            sleep(LOOK).await;
+        }
+        assert_eq!((broker.sessions(), waiting.taken()), (4, 256 << 10));
+        broker.release_publishes();
+        sleep(MOMENT).await;
+        assert_eq!((broker.depth("q"), broker.sessions(), waiting.taken()), (Some((4, 0)), 0, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_closes_behind_a_publish_needs_no_memory_until_it_gives_up_on_the_answer() {
+    static HAS_GONE: AtomicBool = AtomicBool::new(false);
+    let (broker, memory, waiting) = (FakeBroker::new(), Memory::new(1 << 20), Memory::new(1 << 20));
+    let mut others = waiting.share(Work::Reading);
+    assert!(others.try_take(1 << 20));
+    let mut client =
+        Client::watched(&broker, settings(&memory, &waiting), 1 << 20, |_| HAS_GONE.load(Ordering::Relaxed));
+    client.log_in("guest", "guest").await;
+    client.tune(0, 0, 0).await;
+    client.method(0).await;
+    client.open(1).await;
+    client.declare(1, "q").await;
+    memory.set_process_short(true);
+    broker.hold_publishes();
+    client.publish(1, "q", b"m").await;
+    client.send(0, ConnectionClose::default()).await;
+    sleep(LOOK + MOMENT).await;
+    assert_eq!(broker.sessions(), 1);
+    HAS_GONE.store(true, Ordering::Relaxed);
+    sleep(LOOK).await;
+    assert_eq!(broker.sessions(), 0);
+    // It is not told that all was done.
+    client.socket_closed().await;
+}
