@@ -7,6 +7,8 @@ use ferrymq_queue::{OpenedEntry, Place, QueueId, ShardMachine};
 
 /// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone, while it is used.
 const BUDGET: usize = 2 << 20;
+/// Entries that it keeps, however small: each takes some 200 bytes beside its own, and one that is freed is searched among them.
+const MOST_ENTRIES: usize = BUDGET / 256;
 /// From so many bytes on an entry is not copied: no more than two such are kept.
 const LARGE: usize = BUDGET / 2;
 /// Turns of [`Bodies::shrink`], a second apart, for which an entry beyond the budget stays unused. Whoever is slower than that has
@@ -50,7 +52,7 @@ impl Bodies {
         self.order.push_back(entry);
         self.bytes += size;
         self.unused = 0;
-        while self.bytes > BUDGET && self.order.len() > 1 {
+        while (self.bytes > BUDGET && self.order.len() > 1) || self.order.len() > MOST_ENTRIES {
             let Some(oldest) = self.order.pop_front() else { break };
             self.bytes -= self.entries.remove(&oldest).map_or(0, |body| body.bytes);
         }
@@ -108,6 +110,13 @@ mod tests {
         assert_eq!((bodies.bytes, bodies.has(1), bodies.has(2)), (BUDGET, true, false));
         bodies.forget(&[1]);
         assert_eq!((bodies.bytes, bodies.order.len()), (0, 0));
+    }
+
+    #[test]
+    fn only_so_many_entries_are_kept_however_small_they_are() {
+        let mut bodies = Bodies::default();
+        (0..=MOST_ENTRIES as u64).for_each(|entry| bodies.insert(entry, Bytes::from_static(b"m")));
+        assert_eq!((bodies.bytes, bodies.has(0), bodies.has(1)), (MOST_ENTRIES, false, true));
     }
 
     #[test]
