@@ -2,12 +2,25 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::consumers::LEAST_BYTES;
+
 /// From so many bytes on a message stays where it is: what it came with is hardly larger.
 const LARGE: usize = 1 << 20;
 
-/// Puts messages into memory of their own, all together. They are parts of entries of the log, of up to two megabytes each, or of
-/// what was read of a link: a client that does not take a few would keep all of that.
+/// Puts messages into memory of their own. They are parts of entries of the log, of up to two megabytes each, or of what was read
+/// of a link: a client that does not take a few would keep all of that.
+///
+/// The last one goes by itself where it may be larger than its window: it can be put off for want of memory, and the others must
+/// not keep it then. No earlier one is so large, as nothing is handed out behind one that fills the window.
 pub(super) fn apart<T>(messages: &mut [(T, Bytes)]) {
+    let may_be_put_off = messages.last().is_some_and(|(_, bytes)| bytes.len() as u64 > LEAST_BYTES);
+    let at = messages.len() - usize::from(may_be_put_off);
+    let (others, last) = messages.split_at_mut(at);
+    copy_together(others);
+    copy_together(last);
+}
+
+fn copy_together<T>(messages: &mut [(T, Bytes)]) {
     let small = || messages.iter().map(|(_, bytes)| bytes).filter(|bytes| is_small(bytes));
     let mut together = BytesMut::with_capacity(small().map(Bytes::len).sum());
     small().for_each(|bytes| together.extend_from_slice(bytes));
@@ -35,5 +48,15 @@ mod tests {
         assert_eq!(own, handed);
         drop(handed);
         assert!(entry.is_unique());
+    }
+
+    #[test]
+    fn a_message_that_may_be_put_off_is_not_kept_by_its_neighbours() {
+        let entry = Bytes::from(vec![7; LARGE]);
+        let handed = [entry.slice(..10), entry.slice(10..500_000)].map(|part| ((), part));
+        let mut own = handed.clone();
+        apart(&mut own);
+        assert_eq!(own, handed);
+        assert!(own[1].1.is_unique());
     }
 }

@@ -28,7 +28,7 @@ use crate::{
 /// What is under way to one consumer at most, where its prefetch is not less.
 const WINDOW: Window = Window { deliveries: 1024, bytes: 1 << 20 };
 /// Bytes of the window that any consumer has, however many there are.
-const LEAST_BYTES: u64 = 16 << 10;
+pub(super) const LEAST_BYTES: u64 = 16 << 10;
 /// Bytes that a delivery takes beside its message, about: while it waits for room on its channel, or as frames with the tag of its
 /// consumer. That is thirty times what an empty message has.
 pub(super) const DELIVERY_BYTES: u64 = 512;
