@@ -385,15 +385,23 @@ impl Inner {
         if let Some(clock) = self.agreed_clock() {
             group.set_clock(clock);
         }
-        let replica = Replica::new(group, self.backstage(), self.backstage());
+        let replica = self.add_replica(shard, || Replica::new(group, self.backstage(), self.backstage()));
         if let Some((source, allow_partial)) = source {
             self.restore_shard(&replica, source, allow_partial);
         }
         if let Some(lost) = lost {
             self.inherit(&replica, lost);
         }
-        self.replicas.write().unwrap_or_else(PoisonError::into_inner).insert(shard, replica);
         Ok(())
+    }
+
+    /// Makes a replica and adds it, in one step: its tasks run at once, and where it leads, what this node tells it would be lost
+    /// if it were not found.
+    fn add_replica(&self, shard: u32, make: impl FnOnce() -> Arc<Replica>) -> Arc<Replica> {
+        let mut replicas = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
+        let replica = make();
+        replicas.insert(shard, replica.clone());
+        replica
     }
 }
 
@@ -528,6 +536,17 @@ mod tests {
         assert!(is_ahead(1), "it was open when they told their time");
         node.open_replica(2, None).await.unwrap();
         assert!(is_ahead(2), "it was opened after that");
+    }
+
+    #[tokio::test]
+    async fn nobody_looks_for_a_replica_between_its_making_and_its_being_there() {
+        let node = node().await;
+        node.open_replica(1, None).await.unwrap();
+        let replica = node.replica(1).unwrap();
+        node.add_replica(1, || {
+            assert!(node.replicas.try_read().is_err());
+            replica
+        });
     }
 
     #[test]
