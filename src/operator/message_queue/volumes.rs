@@ -71,19 +71,33 @@ pub(crate) fn wanted(cluster: &Cluster, observed: &Observed) -> Size {
     let Some(limit) = cluster.storage.grow_limit else { return asked };
     let largest = observed.claims.values().filter_map(requested).max().unwrap_or_default().min(limit);
     let now = asked.bytes.max(largest);
-    // Half as much again; and not before the last time is over.
-    let more = filling(observed)
-        .any(|(ordinal, _)| observed.claims.get(&ordinal).and_then(capacity).is_some_and(|capacity| capacity >= now));
-    let bytes = if more { now.saturating_add(now / 2).min(limit) } else { now };
+    // Not before the last time is over.
+    let has_grown = |ordinal: &u32| observed.claims.get(ordinal).and_then(capacity).is_some_and(|has| has >= now);
+    let full = filling(observed).map(|(ordinal, _)| ordinal).filter(has_grown);
+    // Half as much again as the volume has: storage with a least size gives much more than was asked for.
+    let from = full.filter_map(|ordinal| volume_bytes(observed, ordinal)).max();
+    let bytes = from.map_or(now, |from| rounded_up(from.saturating_add(from / 2)).min(limit));
     if bytes == asked.bytes { asked } else { Size::of(bytes) }
 }
 
-/// How full the disk of a broker is that is its own. One that is much bigger than its claim is shared with others, and says
-/// nothing.
+/// In whole GiB, as clouds make volumes. Less than one stays: where that is too little to be made, a claim says so from the start.
+fn rounded_up(bytes: u64) -> u64 {
+    const GIBI: u64 = 1 << 30;
+    if bytes < GIBI { bytes } else { bytes.div_ceil(GIBI).saturating_mul(GIBI) }
+}
+
+/// How full the disk of a broker is that is its own. One that is much bigger than its claim is shared with others: what is on it
+/// says nothing of the broker. A claim that has grown may say what was asked for, and not what the storage has rounded that up to.
 pub(crate) fn own_disk(observed: &Observed, ordinal: u32) -> Option<DiskUse> {
-    let claimed = observed.claims.get(&ordinal).and_then(capacity)?;
+    let most = rounded_up(observed.claims.get(&ordinal).and_then(capacity)?);
     let disk = observed.node(ordinal)?.disk?;
-    (disk.capacity_bytes <= claimed.saturating_add(claimed / 10)).then_some(disk)
+    (disk.capacity_bytes <= most.saturating_add(most / 10)).then_some(disk)
+}
+
+/// How big the volume is that a broker's own disk is on: as its claim says, unless the disk shows that this was rounded up.
+fn volume_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
+    let claimed = observed.claims.get(&ordinal).and_then(capacity)?;
+    Some(if own_disk(observed, ordinal)?.capacity_bytes > claimed { rounded_up(claimed) } else { claimed })
 }
 
 /// How many bytes these members have on their own disks together. One that holds shards and does not answer counts as the fullest
@@ -99,9 +113,9 @@ pub(super) fn used_by(members: &BTreeSet<u32>, observed: &Observed) -> u64 {
 
 /// How many bytes a broker would have of a volume of this size: its file system takes the same part as of those that there are.
 pub(crate) fn usable(size: &Size, observed: &Observed) -> u64 {
-    let each = observed.claims.iter().filter_map(|(ordinal, claim)| {
+    let each = observed.claims.keys().filter_map(|ordinal| {
         let scaled = u128::from(size.bytes) * u128::from(own_disk(observed, *ordinal)?.capacity_bytes);
-        u64::try_from(scaled.checked_div(u128::from(capacity(claim)?))?).ok()
+        u64::try_from(scaled.checked_div(u128::from(volume_bytes(observed, *ordinal)?))?).ok()
     });
     each.fold(size.bytes, u64::min)
 }
@@ -327,7 +341,7 @@ mod tests {
         let sentence = fills(&told, &observed).unwrap();
         assert!(sentence.starts_with("the volume of orders-1 is 80 % full; "), "{sentence}");
         assert_eq!(wanted(&told, &observed).text, "1Gi");
-        assert_eq!(wanted(&grows, &observed).text, "1536Mi");
+        assert_eq!(wanted(&grows, &observed).text, "2Gi");
     }
 
     #[test]
@@ -357,6 +371,34 @@ mod tests {
         with_disk(&mut at_the_limit, 0, 1900, 2000);
         assert_eq!(wanted(&cluster, &at_the_limit).text, "2Gi");
         assert!(fills(&cluster, &at_the_limit).unwrap().contains("raise storage.autoGrow.limit"));
+    }
+
+    #[test]
+    fn a_volume_grows_from_what_it_has_to_whole_gibibytes() {
+        let cluster = cluster("{storage: {size: 1Gi, autoGrow: {limit: 20Gi}}}");
+        for (asked, said, disk, grown) in [
+            ("1Gi", "1Gi", 970, "2Gi"),
+            ("3Gi", "3Gi", 2950, "5Gi"),
+            ("1Gi", "10Gi", 9900, "15Gi"),
+            ("1100Mi", "1100Mi", 1945, "3Gi"),
+            ("1100Mi", "1100Mi", 1050, "2Gi"),
+            ("1Gi", "50Gi", 50_000, "20Gi"),
+            ("15Gi", "10Gi", 9900, "15Gi"),
+        ] {
+            let mut observed = observed([(asked, said); 3]);
+            with_disk(&mut observed, 0, disk * 9 / 10, disk);
+            assert_eq!(wanted(&cluster, &observed).text, grown, "{asked}, {said}, {disk}");
+        }
+    }
+
+    #[test]
+    fn a_disk_that_was_rounded_up_is_its_brokers_own_though_its_claim_says_what_was_asked_for() {
+        let mut observed = observed([("1536Mi", "1536Mi"); 3]);
+        with_disk(&mut observed, 0, 1600, 1900);
+        let sentence = fills(&cluster("{storage: {size: 1536Mi}}"), &observed).unwrap();
+        assert!(sentence.starts_with("the volume of orders-0 is 84 % full"), "{sentence}");
+        assert_eq!(used_by(&BTreeSet::from([0]), &observed), 1600 << 20);
+        assert_eq!(usable(&Size::of(1 << 30), &observed), 950 << 20);
     }
 
     #[test]
