@@ -130,9 +130,21 @@ pub(super) fn filling(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse
     let disks = observed.brokers.keys().filter_map(|ordinal| Some((*ordinal, own_disk(observed, *ordinal)?)));
     disks.filter(|(_, disk)| {
         disk.used_bytes.saturating_mul(100) >= disk.capacity_bytes.saturating_mul(FILLING_PERCENT)
-            || disk.capacity_bytes.saturating_sub(disk.used_bytes) < LEAST_FREE_BYTES
+            || has_little_free(disk)
             || is_cramped(disk)
     })
+}
+
+/// Brokers whose disks are much bigger than their claims, and about to hold publishers back all the same. No volume grows for
+/// these: on a disk that is shared, that brings no room.
+fn running_out(observed: &Observed) -> impl Iterator<Item = (u32, DiskUse)> + '_ {
+    let sized = observed.claims.iter().filter(|(_, claim)| capacity(claim).is_some());
+    let disks = sized.filter_map(|(ordinal, _)| Some((*ordinal, observed.node(*ordinal)?.disk?)));
+    disks.filter(|(ordinal, disk)| has_little_free(disk) && own_disk(observed, *ordinal).is_none())
+}
+
+fn has_little_free(disk: &DiskUse) -> bool {
+    disk.capacity_bytes.saturating_sub(disk.used_bytes) < LEAST_FREE_BYTES
 }
 
 fn is_cramped(disk: &DiskUse) -> bool {
@@ -175,6 +187,10 @@ pub(crate) fn fills(cluster: &Cluster, observed: &Observed) -> Option<String> {
         return Some(cramped);
     }
     let advice = match cluster.storage.grow_limit {
+        _ if filling(observed).next().is_none() => {
+            "its disk is larger than its claim and may be shared, so it does not grow by itself; make room there, or, \
+             only where it is not shared, raise storage.size beyond what the disk has"
+        }
         Some(_) => "raise storage.autoGrow.limit",
         None => "raise storage.size, or let volumes grow by themselves with storage.autoGrow",
     };
@@ -187,6 +203,7 @@ pub(super) fn how_full(cluster: &Cluster, observed: &Observed) -> Option<String>
         return Some(cramped);
     }
     let full: Vec<String> = filling(observed)
+        .chain(running_out(observed))
         .map(|(ordinal, DiskUse { used_bytes, capacity_bytes })| {
             let percent = used_bytes.saturating_mul(100) / capacity_bytes.max(1);
             format!("the volume of {} is {percent} % full", names::pod(&cluster.name, ordinal))
@@ -439,9 +456,15 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_others_share_says_nothing() {
+    fn a_disk_that_others_share_never_grows_and_is_told_of_only_before_publishers_are_held_back() {
+        let cluster = cluster("{storage: {size: 1Gi, autoGrow: {limit: 4Gi}}}");
         let mut observed = observed([("1Gi", "1Gi"); 3]);
-        with_disk(&mut observed, 1, 180_000, 200_000);
-        assert_eq!(fills(&cluster("{storage: {size: 1Gi}}"), &observed), None);
+        with_disk(&mut observed, 1, 199_744, 200_000);
+        assert_eq!(fills(&cluster, &observed), None);
+        with_disk(&mut observed, 1, 199_745, 200_000);
+        let sentence = fills(&cluster, &observed).unwrap();
+        assert!(sentence.starts_with("the volume of orders-1 is 99 % full"), "{sentence}");
+        assert!(sentence.contains("may be shared"), "{sentence}");
+        assert_eq!(wanted(&cluster, &observed).text, "1Gi");
     }
 }
