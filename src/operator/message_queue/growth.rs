@@ -59,9 +59,10 @@ struct Hindrance {
 }
 
 fn hindrance(cluster: &Cluster, observed: &Observed, ordinal: u32, now: Timestamp) -> Option<Hindrance> {
-    // A size in between is no help: no claim is told to ask for less.
-    const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or put storage.size or \
-                           storage.autoGrow.limit back to what the volume has";
+    // A size in between is no help: no claim is told to ask for less. So one that was only put off grows after all.
+    const STORAGE: &str = "make room in the storage of its class, or mend what that lacks, or wait where it grows a \
+                           volume only once in some hours; only where it never will, put storage.size or \
+                           storage.autoGrow.limit back to what the volume has, as one that grows after all is replaced";
     let status = observed.claims.get(&ordinal)?.status.as_ref()?;
     let condition = HINDRANCES
         .iter()
@@ -172,6 +173,12 @@ mod tests {
             }
         }
         assert_eq!(told(&with_condition("Resizing"), LATE).message, "data-orders-1 grow to 2Gi");
+    }
+
+    #[test]
+    fn who_is_told_to_put_the_size_back_is_told_to_wait_first_and_what_it_may_cost() {
+        let message = told(&with_condition("ControllerResizeError"), LATE).message;
+        assert!(message.contains("or wait where") && message.ends_with("is replaced"), "{message}");
     }
 
     #[test]
