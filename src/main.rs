@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     process::ExitCode,
+    sync::mpsc,
+    thread,
     time::Duration,
 };
 
@@ -169,7 +171,8 @@ async fn broker(configuration: Configuration) -> anyhow::Result<()> {
         started = &mut start => started?,
     };
     running.when_it_hangs(|reason| {
-        eprintln!("ferrymq: cannot go on: {reason}");
+        // The log may be on that disk, too.
+        wait_a_moment_for(move || eprintln!("ferrymq: cannot go on: {reason}"));
         // To return would be to wait for the threads that the disk holds. All that was confirmed is synced.
         std::process::exit(1)
     });
@@ -180,6 +183,17 @@ async fn broker(configuration: Configuration) -> anyhow::Result<()> {
         never = purge(&running) => match never {},
     };
     ended.map_err(|reason| anyhow!("cannot go on: {reason}"))
+}
+
+/// Does what may never end, and waits for that for a second at most.
+fn wait_a_moment_for(work: impl FnOnce() + Send + 'static) {
+    let (under_way, ended) = mpsc::channel::<Infallible>();
+    // Without a thread it is not done, and not waited for.
+    let _ = thread::Builder::new().spawn(move || {
+        work();
+        drop(under_way);
+    });
+    let _ = ended.recv_timeout(Duration::from_secs(1));
 }
 
 async fn purge(running: &ferrymq_server::Running) -> Infallible {
@@ -200,5 +214,20 @@ fn log(command: &Command) {
         subscriber.json().init();
     } else {
         subscriber.compact().init();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn last_words_are_waited_for_but_not_for_ever() {
+        let (say, said) = mpsc::channel();
+        wait_a_moment_for(move || say.send("the disk hangs").unwrap());
+        assert_eq!(said.try_recv(), Ok("the disk hangs"));
+        let (log, room) = mpsc::channel::<()>();
+        wait_a_moment_for(move || room.recv_timeout(Duration::from_secs(30)).unwrap_or_default());
+        assert!(log.send(()).is_ok(), "it was waited for until it gave up");
     }
 }
