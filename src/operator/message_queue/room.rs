@@ -3,6 +3,8 @@
 //! Brokers put a shard into as many zones as there are, and only then to who has the least. So they have the same only where
 //! their zones allow it: with three mirrors and three zones, a broker that is alone in its zone has a mirror of everything.
 //! Nobody says how large a shard is: all count as alike. None is split: of twelve on five brokers, one has three.
+//!
+//! What is not known is no room: it is reckoned by what other brokers show, and where none shows anything, nothing is begun.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,8 +110,7 @@ pub(super) fn no_room(wanted: u32, observed: &Observed, members: &BTreeSet<u32>)
     let nodes = observed.view.iter().flat_map(|view| &view.nodes);
     let holders = nodes.filter(|node| !node.draining || node.replicas > 0).map(|node| node.ordinal);
     let share = fullest(0..wanted, &holders.collect(), observed)?;
-    let staying = (0..wanted).filter_map(|ordinal| volumes::own_disk(observed, ordinal));
-    let smallest = staying.map(|disk| disk.capacity_bytes).min()?;
+    let smallest = (0..wanted).filter_map(|ordinal| volumes::disk_bytes(observed, ordinal)).min()?;
     let percent = share.bytes.saturating_mul(100).checked_div(smallest)?;
     (share.bytes > volumes::room(smallest)).then(|| {
         format!(
@@ -189,6 +190,15 @@ mod tests {
         cluster(&format!("{{replicas: {replicas}, storage: {{size: {size}}}}}"))
     }
 
+    /// What `ScaleComplete` says of the brokers that go.
+    fn scaling_down(cluster: &Cluster, observed: &Observed) -> String {
+        let plan = Plan { forming: Forming::Done, scale: decide(cluster, observed), ..plan(cluster) };
+        let verdicts = verdict::judge(cluster, observed, &plan, &Done::default(), None);
+        let scale = verdicts.into_iter().find(|it| it.kind == ConditionType::ScaleComplete).unwrap();
+        assert_eq!(scale.reason, Reason::ScalingDown);
+        scale.message
+    }
+
     const BEGINS: Step = Step::Tell { ordinal: 5, draining: true };
 
     #[test]
@@ -230,6 +240,61 @@ mod tests {
         };
         assert!(matches!(step(1), Step::Refused { undo: None, .. }), "nobody says how much of it has moved");
         assert_eq!(step(0), Step::Tell { ordinal: 4, draining: true });
+    }
+
+    /// Of four brokers whose disks are 78 % full, the second has a new volume, and is in this phase.
+    fn with_new_volume(phase: Phase, in_sync: &[u64]) -> Observed {
+        let mut observed = spread("----", 78);
+        let disk = Some(DiskUse { used_bytes: 100 << 20, capacity_bytes: 2000 << 20 });
+        observed.brokers.insert(1, Ok(NodeStatus { disk, ..node(1, phase, Some("c")) }));
+        observed.view.as_mut().unwrap().shards = (1..=12).map(|id| shard(id, &[1, 2, 3], in_sync)).collect();
+        observed
+    }
+
+    #[test]
+    fn a_broker_that_is_filled_again_counts_as_the_fullest() {
+        let step = |observed: &Observed| decide(&wanted(3, "2Gi"), observed).step;
+        for observed in [
+            with_new_volume(Phase::Unformed, &[1, 2, 3]),
+            with_new_volume(Phase::Joining, &[1, 3]),
+            with_new_volume(Phase::Serving, &[1, 3]),
+        ] {
+            let refused = step(&observed);
+            assert!(matches!(&refused, Step::Refused { why, undo: None } if why.contains("104 %")), "{refused:?}");
+        }
+        let begins = Step::Tell { ordinal: 3, draining: true };
+        assert_eq!(step(&with_new_volume(Phase::Serving, &[1, 2, 3])), begins, "it has all that it is to have");
+        let mut moving = with_new_volume(Phase::Serving, &[1, 3]);
+        for shard in &mut moving.view.as_mut().unwrap().shards {
+            shard.voters = vec![1, 3, 4];
+        }
+        assert_eq!(step(&moving), begins, "what moves to it counts where it comes from");
+    }
+
+    #[test]
+    fn nobody_is_emptied_while_no_broker_shows_what_it_holds_and_that_is_said() {
+        let mut observed = with_new_volume(Phase::Serving, &[1, 3]);
+        observed.brokers.retain(|ordinal, _| *ordinal == 1);
+        assert!(matches!(decide(&wanted(3, "2Gi"), &observed).step, Step::Await(_)));
+        let message = scaling_down(&wanted(3, "2Gi"), &observed);
+        assert!(message.contains("room is not known"), "{message}");
+    }
+
+    #[test]
+    fn a_broker_that_stays_and_does_not_answer_has_the_room_that_its_claim_gives() {
+        let step = |percent: u64, claimed: Option<&str>| {
+            let mut observed = spread("---", percent);
+            observed.view.as_mut().unwrap().shards = pool(&[1]);
+            observed.brokers.remove(&0);
+            let status = claimed.map(|size| json!({"phase": "Bound", "capacity": {"storage": size}}));
+            observed.claims.get_mut(&0).unwrap().status = status.map(|it| serde_json::from_value(it).unwrap());
+            decide(&wanted(1, "2Gi"), &observed).step
+        };
+        for claimed in [Some("2Gi"), None] {
+            assert!(matches!(step(50, claimed), Step::Refused { why, .. } if why.contains("150 %")), "{claimed:?}");
+            assert_eq!(step(20, claimed), Step::Tell { ordinal: 2, draining: true });
+        }
+        assert!(matches!(step(20, Some("1Gi")), Step::Refused { why, .. } if why.contains("120 %")));
     }
 
     #[test]
@@ -275,12 +340,7 @@ mod tests {
             observed.view.as_mut().unwrap().nodes[5].draining = true;
             let disk = Some(DiskUse { used_bytes: (20 * percent) << 20, capacity_bytes: 2000 << 20 });
             observed.brokers.get_mut(&2).unwrap().as_mut().unwrap().disk = disk;
-            let cluster = wanted(5, "2Gi");
-            let plan = Plan { forming: Forming::Done, scale: decide(&cluster, &observed), ..plan(&cluster) };
-            let verdicts = verdict::judge(&cluster, &observed, &plan, &Done::default(), None);
-            let scale = verdicts.into_iter().find(|it| it.kind == ConditionType::ScaleComplete).unwrap();
-            assert_eq!(scale.reason, Reason::ScalingDown);
-            scale.message
+            scaling_down(&wanted(5, "2Gi"), &observed)
         };
         assert!(!said(80).contains("room"));
         let message = said(81);

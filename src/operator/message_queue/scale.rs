@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unformed},
+    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unformed, volumes},
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -71,6 +71,10 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     // Nothing puts these right later: one that has left is not marked again, and a mark that stays may be a member's.
     if observed.may_view_be_old() && matches!(scale.step, Step::Unmark(_) | Step::Clear(_) | Step::Renew(_)) {
         scale.step = Step::Await("volumes wait until a broker that serves says who belongs to the cluster".to_owned());
+    }
+    // Room is not asked about again once these are begun.
+    if matches!(scale.step, Step::Tell { draining: true, .. } | Step::Retemplate) && volumes::is_use_unknown(observed) {
+        scale.step = Step::Await("room is not known until a broker that has its shards answers".to_owned());
     }
     // Who came in since is missing from it. One that names no leader is not gone by anyway.
     let names_leader = observed.view.as_ref().is_some_and(|view| view.catalogue_leader.is_some());

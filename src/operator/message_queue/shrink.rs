@@ -12,6 +12,7 @@ use crate::{
     message_queue::{
         asked_size,
         dereference::Observed,
+        forming::is_unheard,
         room,
         scale::{Step, is_emptied, most_mirrors, pods_for, take_out},
         trial::CLAIM_GOES,
@@ -119,7 +120,23 @@ pub(super) fn is_template_refused(cluster: &Cluster, observed: &Observed, broker
         return false;
     }
     let wanted = volumes::wanted(cluster, observed);
-    size != wanted.bytes && does_not_fit(cluster, observed, &wanted, &volumes::too_large(&wanted, observed)).is_none()
+    let large = volumes::too_large(&wanted, observed);
+    if wanted.bytes < size && may_not_fit_unheard(observed, &wanted, &large) {
+        return false;
+    }
+    size != wanted.bytes && does_not_fit(cluster, observed, &wanted, &large).is_none()
+}
+
+/// Whether a broker that does not answer may have too much on its large volume: it counts as the fullest. Where there is none to go
+/// by, it is waited for, unless it has no pod, which it may get only from the next StatefulSet.
+fn may_not_fit_unheard(observed: &Observed, size: &Size, large: &[u32]) -> bool {
+    let is_silent =
+        |ordinal: &u32| observed.claims.get(ordinal).is_some_and(|claim| is_unheard(observed, *ordinal, claim));
+    if volumes::is_use_unknown(observed) {
+        return large.iter().any(|ordinal| is_silent(ordinal) && observed.pods.contains_key(ordinal));
+    }
+    let fullest = volumes::most_used(observed.brokers.keys().copied(), observed);
+    large.iter().any(is_silent) && fullest > volumes::room(volumes::usable(size, observed))
 }
 
 /// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown stays, as its claims

@@ -256,7 +256,11 @@ fn scale_refused(plan: &Plan, done: &Done) -> Option<String> {
 fn going(cluster: &Cluster, observed: &Observed, plan: &Plan) -> Option<String> {
     let name = |ordinal: &u32| names::pod(&cluster.name, *ordinal);
     let goes = |ordinal: &u32| *ordinal >= cluster.replicas;
+    let mut members = observed.view.iter().flat_map(|view| &view.nodes).map(|node| node.ordinal);
+    // While volumes are replaced, that one may be there to help out, and StorageReady tells.
+    let is_to_go = members.any(|ordinal| goes(&ordinal)) && shrink::progress(cluster, observed).is_none();
     match &plan.scale.step {
+        Step::Await(why) if is_to_go => Some(format!("brokers are yet to go: {why}")),
         Step::Tell { ordinal, draining: true } if goes(ordinal) => {
             Some(format!("{} is to be emptied before it goes", name(ordinal)))
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ferrymq_admin_api::DiskUse;
+use ferrymq_admin_api::{ClusterStatus, DiskUse, NodeView, Phase, ShardView};
 use ferrymq_api::{Cluster, MessageQueue};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::{
@@ -100,15 +100,70 @@ fn volume_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
     Some(if own_disk(observed, ordinal)?.capacity_bytes > claimed { rounded_up(claimed) } else { claimed })
 }
 
-/// How many bytes these members have on their own disks together. One that holds shards and does not answer counts as the fullest
-/// of the others: its mirrors need room wherever they go, and to wait for it would keep a dead broker from being taken out.
+/// How many bytes these members have on their own disks together. One that holds shards and does not show its share counts as the
+/// fullest: its mirrors need room wherever they go, and to wait for it would keep a dead broker from being taken out.
 pub(super) fn used_by(members: &BTreeSet<u32>, observed: &Observed) -> u64 {
-    let told = || members.iter().filter_map(|ordinal| own_disk(observed, *ordinal)).map(|disk| disk.used_bytes);
-    let fullest = told().max().unwrap_or_default();
+    let (fullest, holders) = (most_used(members.iter().copied(), observed), holders(observed));
+    let counted = |ordinal: u32| {
+        if holders.contains(&ordinal) && !shows_its_share(observed, ordinal) {
+            return fullest;
+        }
+        own_disk(observed, ordinal).map_or(0, |disk| disk.used_bytes)
+    };
+    members.iter().copied().map(counted).fold(0, u64::saturating_add)
+}
+
+/// The most bytes that one of these brokers says it has on a disk of its own.
+pub(super) fn most_used(brokers: impl Iterator<Item = u32>, observed: &Observed) -> u64 {
+    brokers.filter_map(|ordinal| own_disk(observed, ordinal)).map(|disk| disk.used_bytes).max().unwrap_or_default()
+}
+
+/// Whether no broker shows its share, by which those of the others could be reckoned. It takes no disk of its own for that: of
+/// one that is shared no more is ever known.
+pub(super) fn is_use_unknown(observed: &Observed) -> bool {
+    let holders = holders(observed);
+    let counts = |ordinal: u32| holders.is_empty() || holders.contains(&ordinal);
+    !observed.brokers.keys().any(|ordinal| counts(*ordinal) && shows_its_share(observed, *ordinal))
+}
+
+/// The members that hold shards, or are to.
+fn holders(observed: &Observed) -> BTreeSet<u32> {
     let nodes = observed.view.iter().flat_map(|view| &view.nodes);
-    let holders: BTreeSet<u32> = nodes.filter(|node| node.replicas > 0).map(|node| node.ordinal).collect();
-    let silent = members.intersection(&holders).filter(|ordinal| observed.node(**ordinal).is_none());
-    told().chain(silent.map(|_| fullest)).fold(0, u64::saturating_add)
+    nodes.filter(|node| node.replicas > 0).map(|node| node.ordinal).collect()
+}
+
+/// Whether a broker answers, and is not yet to be filled again.
+fn shows_its_share(observed: &Observed, ordinal: u32) -> bool {
+    match (observed.node(ordinal).map(|node| node.phase), &observed.view) {
+        (None | Some(Phase::Unformed), _) => false,
+        (Some(phase), None) => phase != Phase::Joining,
+        (Some(_), Some(view)) => !view.nodes.iter().any(|node| node.ordinal == ordinal && lacks_mirror(node, view)),
+    }
+}
+
+/// Whether a member is to have a shard of queues that its leader says it has not. One that moves to it counts where it comes from.
+fn lacks_mirror(node: &NodeView, view: &ClusterStatus) -> bool {
+    let moves = |shard: &ShardView| {
+        let mut others = view.nodes.iter().filter(|other| other.ordinal != node.ordinal);
+        others.any(|other| shard.voters.contains(&other.id) && !shard.placed_on.contains(&other.id))
+    };
+    let mut led = view.shards.iter().filter(|shard| shard.id != 0 && shard.leader.is_some());
+    led.any(|shard| shard.placed_on.contains(&node.id) && !shard.in_sync.contains(&node.id) && !moves(shard))
+}
+
+/// How big the own disk of a broker is. One that does not answer has as little of its claim as any other has; where it has no
+/// volume, as small a disk.
+pub(super) fn disk_bytes(observed: &Observed, ordinal: u32) -> Option<u64> {
+    if observed.node(ordinal).is_some() {
+        return own_disk(observed, ordinal).map(|disk| disk.capacity_bytes);
+    }
+    let claimed = |ordinal: u32| observed.claims.get(&ordinal).and_then(capacity).map(u128::from);
+    let each = observed.brokers.keys().filter_map(|other| {
+        let (disk, of_other) = (own_disk(observed, *other)?, claimed(*other)?);
+        let scaled = u128::from(disk.capacity_bytes) * claimed(ordinal).unwrap_or(of_other);
+        u64::try_from(scaled.checked_div(of_other)?).ok()
+    });
+    each.min()
 }
 
 /// How many bytes a broker would have of a volume of this size: its file system takes the same part as of those that there are.

@@ -114,6 +114,25 @@ fn a_template_whose_claims_are_refused_gets_no_size_that_is_too_small_for_what_t
 }
 
 #[test]
+fn a_template_whose_claims_are_refused_gets_no_smaller_size_because_brokers_are_silent() {
+    let mut observed = Observed { view: None, ..observed("2Gi", &THREE) };
+    observed.claims.remove(&2);
+    observed.pods.remove(&2);
+    observed.brokers.retain(|ordinal, _| *ordinal == 0);
+    observed.pod_refusal = Some("exceeded quota".to_owned());
+    claim(&mut observed, 0, "1Gi", false);
+    for (mebibytes, step) in [(600_u64, Step::Retemplate), (900, Step::None)] {
+        let Some(Ok(node)) = observed.brokers.get_mut(&0) else { panic!("broker 0 answers") };
+        node.disk = Some(DiskUse { used_bytes: mebibytes << 20, capacity_bytes: 1 << 30 });
+        assert_eq!(decided(&observed).1, step, "the one that is silent counts as having {mebibytes} MiB");
+    }
+    observed.brokers.clear();
+    assert_eq!(decided(&observed).1, Step::None, "none says what it has");
+    observed.pods.clear();
+    assert_eq!(decided(&observed).1, Step::Retemplate, "none ever may under this StatefulSet");
+}
+
+#[test]
 fn who_has_left_gets_another_volume_and_the_helper_goes_when_all_are_small() {
     let mut left = observed("1Gi", &[(0, 9, false), (1, 9, false), (3, 9, false)]);
     claim(&mut left, 2, "2Gi", true);
