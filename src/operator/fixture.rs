@@ -179,6 +179,7 @@ pub(crate) fn plan(cluster: &Cluster) -> Plan {
         update: None,
         overdue: false,
         forming: Forming::Wait("the brokers start".to_owned()),
+        awaits_room: false,
         restart: Restart::None,
         certificates: certificates::next(cluster, &Observed::default(), SystemTime::now()),
         operator_namespace: Some("ferrymq-system".to_owned()),

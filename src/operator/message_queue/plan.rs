@@ -66,6 +66,8 @@ pub(crate) struct Plan {
     pub(crate) overdue: bool,
     /// Whether the cluster is to be formed.
     pub(crate) forming: Forming,
+    /// What forming waits for is larger volumes.
+    pub(crate) awaits_room: bool,
     /// Which broker may be restarted.
     pub(crate) restart: Restart,
     /// Which certificates are made, and how they all are.
@@ -104,6 +106,7 @@ impl Plan {
             update: _,
             overdue: _,
             forming: _,
+            awaits_room: _,
             certificates: _,
             operator_namespace: _,
         } = self;
@@ -190,9 +193,9 @@ pub(crate) fn next(
     };
     let forming = set_aside::heed(cluster, recorded, &answers, forming);
     // What was begun goes on. Volumes grow meanwhile, as while forming waits for anything else.
-    let forming = match (forming, volumes::no_room_to_form(cluster, observed)) {
-        (Forming::Record(_), Some(why)) if recorded.is_none() => Forming::Wait(why),
-        (forming, _) => forming,
+    let (forming, awaits_room) = match (forming, volumes::no_room_to_form(cluster, observed)) {
+        (Forming::Record(_), Some(why)) if recorded.is_none() => (Forming::Wait(why), true),
+        (forming, _) => (forming, false),
     };
     let size = volumes::wanted(cluster, observed);
     let mut scale = scale::decide(cluster, observed);
@@ -217,6 +220,7 @@ pub(crate) fn next(
         update,
         overdue,
         forming,
+        awaits_room,
         restart,
         certificates,
         operator_namespace: settings.lease.as_ref().map(|lease| lease.namespace.clone()),

@@ -120,9 +120,7 @@ fn ready(
         (_, Some((reason, refused))) => {
             return not(*reason, format!("the cluster is not formed yet: {refused}"));
         }
-        (Forming::Wait(sentence), _) if volumes::no_room_to_form(cluster, observed).as_ref() == Some(sentence) => {
-            return not(Reason::VolumeFills, sentence.clone());
-        }
+        (Forming::Wait(sentence), _) if plan.awaits_room => return not(Reason::VolumeFills, sentence.clone()),
         (Forming::Wait(sentence), _) => return not(Reason::WaitingForBrokers, sentence.clone()),
         (Forming::Adopt(record), _) => {
             return not(Reason::Forming, format!("the volumes hold cluster {}, which goes on", record.cluster_id));

@@ -24,10 +24,10 @@ fn on_disks(mebibytes: u64, phase: Phase, id: Option<&str>) -> Observed {
     observed
 }
 
-fn decided(spec: &str, formation: Value, observed: &Observed) -> Forming {
+fn decided(spec: &str, formation: Value, observed: &Observed) -> Plan {
     let mut resource = resource(spec);
     resource.status.get_or_insert_default().formation = serde_json::from_value(formation).unwrap();
-    next(&resource, &cluster(spec), observed, &settings(), TIME.parse().unwrap()).forming
+    next(&resource, &cluster(spec), observed, &settings(), TIME.parse().unwrap())
 }
 
 #[test]
@@ -36,7 +36,8 @@ fn no_cluster_is_formed_on_volumes_that_are_too_small_and_a_person_is_asked_unle
     let grows = "{replicas: 3, storage: {size: 320Mi, autoGrow: {limit: 1Gi}}}";
     for (spec, stalls) in [(SMALL, true), (grows, false), ("{replicas: 3, storage: {size: 1Gi}}", false)] {
         let cluster = cluster(spec);
-        let plan = Plan { forming: decided(spec, Value::Null, &observed), ..plan(&cluster) };
+        let Plan { forming, awaits_room, .. } = decided(spec, Value::Null, &observed);
+        let plan = Plan { forming, awaits_room, ..plan(&cluster) };
         assert!(matches!(&plan.forming, Forming::Wait(why) if why.ends_with("512Mi or more")), "{:?}", plan.forming);
         let verdicts = verdict::judge(&cluster, &observed, &plan, &Done::default(), None);
         let says = |kind: ConditionType| verdicts.iter().find(|it| it.kind == kind).unwrap();
@@ -48,13 +49,13 @@ fn no_cluster_is_formed_on_volumes_that_are_too_small_and_a_person_is_asked_unle
 #[test]
 fn a_cluster_is_formed_where_the_storage_gives_more_than_is_asked_for() {
     let shared = on_disks(100_000, Phase::Unformed, None);
-    assert!(matches!(decided(SMALL, Value::Null, &shared), Forming::Record(_)));
+    assert!(matches!(decided(SMALL, Value::Null, &shared).forming, Forming::Record(_)));
 }
 
 #[test]
 fn a_cluster_that_is_there_goes_on_though_its_volumes_are_too_small() {
     let observed = on_disks(290, Phase::Serving, Some("c"));
-    assert!(matches!(decided(SMALL, Value::Null, &observed), Forming::Adopt(_)));
+    assert!(matches!(decided(SMALL, Value::Null, &observed).forming, Forming::Adopt(_)));
     let formed = json!({"clusterId": "c", "time": TIME, "complete": true});
-    assert_eq!(decided(SMALL, formed, &observed), Forming::Done);
+    assert_eq!(decided(SMALL, formed, &observed).forming, Forming::Done);
 }
