@@ -6,10 +6,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use crate::{
     message_queue::{
-        archive_claims::no_start,
         dereference::Observed,
         majority,
-        trouble::{Trouble, shortened},
+        trouble::{Trouble, no_return, shortened},
         volumes,
     },
     names,
@@ -90,8 +89,8 @@ fn how_to_mount_anew(cluster: &Cluster, observed: &Observed, ordinal: u32) -> St
     const WAITS: &str = "its file system may grow only when it is mounted anew";
     const BEHIND: &str = "and restarts wait until every shard is in sync, which may need that room";
     let pod = names::pod(&cluster.name, ordinal);
-    if let Some(first) = no_start(cluster, observed) {
-        format!("{WAITS}, but see to this first: {}", first.message)
+    if let Some(first) = no_return(cluster, observed, ordinal) {
+        format!("{WAITS}, but see to this first: {first}")
     } else if observed.view.iter().flat_map(|view| &view.shards).all(|shard| shard.healthy) {
         format!(
             "{WAITS}: to have the brokers restarted one after the other, change an annotation in \

@@ -9,6 +9,7 @@ pub(crate) mod archive_mark;
 mod asked_size;
 mod backup_reads;
 mod backups;
+mod batches;
 mod broker_reads;
 mod budget_check;
 pub(crate) mod build;

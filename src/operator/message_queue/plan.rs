@@ -12,7 +12,7 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
-        archive_claims, asked_size,
+        archive_claims, asked_size, batches,
         build::input,
         certificates::{self, Certificates},
         dereference::Observed,
@@ -184,6 +184,18 @@ pub(crate) fn next(
     let restart = match (restart, trial.as_ref().and_then(Trial::why_held)) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why),
         (restart, _) => restart,
+    };
+    // After the trial, which goes by who is to be replaced: the pod that is missing may be refused as it was.
+    let restart = match restart {
+        Restart::Replace(ordinal) | Restart::Ask(ordinal) => {
+            match batches::holds_restart(cluster, observed, ordinal, now) {
+                Some(why) => {
+                    Restart::Wait(format!("{} would not come back: {why}", names::pod(&cluster.name, ordinal)))
+                }
+                None => restart,
+            }
+        }
+        Restart::None | Restart::Wait(_) | Restart::Hold => restart,
     };
     let forming = forming::decide(cluster, recorded, &answers, &uuid::Uuid::new_v4().to_string());
     let forming = match (forming, forming::unheard_volume(resource, cluster, observed)) {

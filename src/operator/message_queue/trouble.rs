@@ -9,8 +9,8 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
-        archive_claims::no_start, broker_reads::broker_container, dereference::Observed, machines, majority,
-        plan::COMES_BACK_WITHIN, restart, scale::is_emptied, volumes::is_bound,
+        archive_claims::no_start, batches, broker_reads::broker_container, dereference::Observed, machines, majority,
+        plan::COMES_BACK_WITHIN, restart, scale::is_emptied, trial::CLAIM_GOES, volumes::is_bound,
     },
     names,
 };
@@ -28,10 +28,16 @@ pub(crate) struct Trouble {
 pub(crate) fn of_pods(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> {
     let mut troubles = Vec::new();
     if let Some(refusal) = &observed.pod_refusal {
+        let advice = if refusal.contains(CLAIM_GOES) {
+            "where that claim stays, see what keeps it: a finalizer, or another pod"
+        } else {
+            "raise the quota, or change the policy that refuses them"
+        };
+        let behind = batches::waiting(cluster, observed).map(|why| format!("; {why}")).unwrap_or_default();
         troubles.push(Trouble {
             reason: Reason::PodsRefused,
             message: format!(
-                "StatefulSet {} may not make its pods: {}; raise the quota, or change the policy that refuses them",
+                "StatefulSet {} may not make its pods: {}; {advice}{behind}",
                 names::stateful_set(&cluster.name),
                 shortened(refusal)
             ),
@@ -95,6 +101,11 @@ pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
         })
 }
 
+/// Why nobody is to be told to stop this broker: it would get no new pod, or one that does not start.
+pub(super) fn no_return(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
+    no_start(cluster, observed).map(|first| first.message).or_else(|| batches::keeps_away(cluster, observed, ordinal))
+}
+
 /// Brokers that do not take the operator's token.
 fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     if observed.strangers.is_empty() {
@@ -103,8 +114,8 @@ fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
     let all: Vec<String> = observed.strangers.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
     let going = observed.strangers.iter().filter(|ordinal| restart::loses_volume(observed, **ordinal));
     let going: Vec<String> = going.map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
-    let advice = if let Some(first) = no_start(cluster, observed) {
-        format!("or see to this first: {}", first.message)
+    let advice = if let Some(first) = observed.strangers.iter().find_map(|it| no_return(cluster, observed, *it)) {
+        format!("or see to this first: {first}")
     } else if going.is_empty() {
         format!(
             "or restart them all together, as brokers with different tokens refuse each other; clients are not served until \
@@ -158,7 +169,8 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
             && !observed.lost_volumes.contains_key(ordinal)
     });
     let going: Vec<u32> = going.map(|(ordinal, _)| *ordinal).collect();
-    let first = names::pod(&cluster.name, *going.first()?);
+    let next = *going.first()?;
+    let first = names::pod(&cluster.name, next);
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
     // Its broker may run on and be in sync, and is not to be counted on.
     let is_one_lost =
@@ -174,11 +186,14 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
         None if is_one_lost => {
             "so do not stop it before the broker whose volume is gone has one again, and is in sync".to_owned()
         }
-        None => format!(
-            "which comes back empty and is filled by the others; have it done while every shard is in sync, one broker at a \
-             time: kubectl delete pod/{first} --namespace {}",
-            cluster.namespace
-        ),
+        None => match batches::keeps_away(cluster, observed, next) {
+            Some(why) => format!("so do not stop it now: {why}"),
+            None => format!(
+                "which comes back empty and is filled by the others; have it done while every shard is in sync, one broker \
+                 at a time: kubectl delete pod/{first} --namespace {}",
+                cluster.namespace
+            ),
+        },
     };
     Some(Trouble {
         reason: Reason::VolumeGoing,
@@ -228,8 +243,8 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
 fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
     if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
-        match no_start(cluster, observed) {
-            Some(first) => format!("else see to this first: {}", first.message),
+        match no_return(cluster, observed, ordinal) {
+            Some(first) => format!("else see to this first: {first}"),
             None => {
                 format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
             }

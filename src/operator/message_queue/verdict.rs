@@ -9,7 +9,7 @@ use k8s_openapi::jiff::Timestamp;
 use crate::{
     message_queue::{
         act::Done,
-        archive_claims, asked_size, backups,
+        archive_claims, asked_size, backups, batches,
         dereference::Observed,
         endpoints,
         forming::{self, Forming},
@@ -138,7 +138,8 @@ fn ready(
             _ if count == 0 => Reason::WaitingForBrokers,
             _ => Reason::ReplicasBehind,
         };
-        let what: Vec<String> = absent.iter().map(|ordinal| excuse(cluster, observed, *ordinal)).collect();
+        let excuses = absent.iter().map(|ordinal| excuse(cluster, observed, *ordinal));
+        let what: Vec<String> = excuses.chain(batches::waiting(cluster, observed)).collect();
         return not(reason, format!("{count} of {} brokers serve; {}", cluster.replicas, what.join("; ")));
     }
     if observed.view.is_none() {

@@ -1,5 +1,6 @@
-//! The brokers: all started at once, one volume each. Pods are replaced by the operator, one at a time and when that
-//! endangers nothing (`OnDelete`), not by the StatefulSet's controller, which knows nothing of mirrors.
+//! The brokers: one volume each, and none waits for another to be ready (`Parallel`), though a pod that cannot be made holds up
+//! others (`batches.rs`). Pods are replaced by the operator, one at a time and when that endangers nothing (`OnDelete`), not by
+//! the StatefulSet's controller, which knows nothing of mirrors.
 
 use std::collections::BTreeMap;
 

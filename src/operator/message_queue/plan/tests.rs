@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod all_stopped;
+mod held_up;
 mod restores;
 mod set_aside;
 mod small_volumes;

@@ -105,13 +105,13 @@ fn no_second_broker_that_cannot_start_is_replaced_while_the_pod_of_the_first_is_
     observed.brokers.clear();
     observed.view = None;
     assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(0));
-    observed.pods.remove(&0);
-    for said in [None, Some("pvc data-orders-0 is being deleted".to_owned())] {
+    observed.pods.remove(&2);
+    for said in [None, Some("pvc data-orders-2 is being deleted".to_owned())] {
         let mut observed = Observed { pod_refusal: said, ..observed.clone() };
         let decided = overdue_of(newer, &observed).restart;
         assert!(matches!(decided, Restart::Wait(_)), "two get what has not been seen to run: {decided:?}");
-        observed.long_missing.insert(0);
-        assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(1), "the first one may never come");
+        observed.long_missing.insert(2);
+        assert_eq!(overdue_of(newer, &observed).restart, Restart::Replace(0), "the first one may never come");
     }
 }
 
