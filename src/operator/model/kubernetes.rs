@@ -151,6 +151,11 @@ impl World {
             }
         }
         for ordinal in 0..replicas {
+            // Batches begin at 0, 1, 3, 7, and none after one in which a pod could not be made.
+            let is_missing = |earlier: u32| self.objects.get(&format!("pods/orders-{earlier}")).is_none();
+            if (ordinal + 1).is_power_of_two() && (0..ordinal).any(is_missing) {
+                break;
+            }
             let claim = format!("persistentvolumeclaims/data-orders-{ordinal}");
             match self.objects.get(&claim) {
                 Some(claim) if is_going(claim) => continue,
@@ -441,6 +446,21 @@ impl World {
 mod tests {
     use super::*;
     use crate::model::world::lock;
+
+    #[test]
+    fn no_pod_is_made_in_the_batches_behind_one_that_cannot_be() {
+        for (blocked, made) in [(0, vec![]), (1, vec![0, 2]), (3, vec![0, 1, 2, 4])] {
+            let shared = World::new(1, None);
+            let mut world = lock(&shared);
+            world.objects.put(SET, json!({"metadata": {}, "spec": {"replicas": 5}}));
+            let claim = format!("persistentvolumeclaims/data-orders-{blocked}");
+            world.objects.put(&claim, json!({"metadata": {"finalizers": ["example.com/snapshot"]}}));
+            world.objects.delete(&claim, &json!({})).unwrap();
+            world.control_stateful_set();
+            let pods: Vec<u32> = world.objects.of("pods").iter().map(|(name, _)| ordinal_of(name)).collect();
+            assert_eq!(pods, made, "{blocked}");
+        }
+    }
 
     #[test]
     fn a_pod_that_is_not_ready_is_evicted_as_the_policy_of_its_budget_says() {
