@@ -32,7 +32,10 @@ fn a_seed_is_the_same_story_every_time() {
 fn every_promise_is_kept_whatever_fails() {
     let output = simulate(&["--seeds", &FIXED.to_string()]);
     assert!(output.status.success(), "{}", printed(&output));
-    println!("{}", printed(&output));
+    let text = printed(&output);
+    println!("{text}");
+    let stand_ins = text.lines().find_map(|line| line.strip_prefix("stand-ins for bases in archives: "));
+    assert!(stand_ins.is_some_and(|count| count != "0"), "no log outran its base: {text}");
 }
 
 #[test]
