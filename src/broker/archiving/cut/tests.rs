@@ -302,14 +302,20 @@ async fn who_leads_no_more_finishes_no_base() {
     assert_eq!(left, [""; 0]);
 }
 
+/// A group with one command, and an archive with a base of that, which is given.
+async fn with_a_base(directory: &TempDir) -> (Arc<Group<Told>>, Archive, Archiver, Base) {
+    let group = group_from_50(directory).await;
+    let (archive, archiver) = archive_in(directory);
+    have_applied(&group, Bytes::from_static(b"word")).await;
+    let (base, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    (group, archive, archiver, base)
+}
+
 /// As where the answer to its last write was lost: the next leader goes on behind it, and makes backups of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_base_stays_that_is_in_the_archive_though_its_writer_has_failed() {
     let directory = TempDir::new().unwrap();
-    let group = group_from_50(&directory).await;
-    let (archive, archiver) = archive_in(&directory);
-    have_applied(&group, Bytes::from_static(b"word")).await;
-    let (first, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let (group, archive, archiver, first) = with_a_base(&directory).await;
     let takes_effect = async || {
         for id in archive.abandoned_bases(7, u64::MAX).await.unwrap() {
             archive.put_base(&Base { id, ..first.clone() }).await.unwrap();

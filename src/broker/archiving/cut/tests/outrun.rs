@@ -108,6 +108,16 @@ async fn the_base_goes_first_again_where_a_log_has_a_gap_though_it_did_not_wait(
     group.stop().await;
 }
 
+/// A backup that begins now ends with the next entry.
+async fn assert_a_new_backup_ends(archiver: &Archiver, group: &Arc<Group<Told>>) {
+    let made = timeout(Duration::from_secs(30), archiver.base_for_backup(group, |_| ())).await;
+    let (base, ..) = made.unwrap().unwrap();
+    let last = have_applied(group, Bytes::from_static(b"word")).await;
+    step_at_once(archiver, group).await;
+    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(group, &base.id)).await.unwrap();
+    assert_eq!(ended.unwrap(), last);
+}
+
 /// What a leader leaves that has a gap behind this base: a stand-in, which is given, and all of the log behind that.
 async fn go_on_behind_a_gap(archive: &Archive, group: &Group<Told>, base: &Base) -> Base {
     let (term, missing) = (led(group).1, have_applied(group, Bytes::from_static(b"missing")).await);
@@ -124,10 +134,7 @@ async fn go_on_behind_a_gap(archive: &Archive, group: &Group<Told>, base: &Base)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_does_not_go_on_behind_a_log_whose_stand_in_it_has_not_seen() {
     let directory = TempDir::new().unwrap();
-    let group = group_from_50(&directory).await;
-    let (archive, archiver) = archive_in(&directory);
-    have_applied(&group, Bytes::from_static(b"before")).await;
-    let (base, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let (group, archive, archiver, base) = with_a_base(&directory).await;
     let listed = archive.bases(7).await.unwrap();
     let stand_in = go_on_behind_a_gap(&archive, &group, &base).await;
     let found = place::Place::find_behind(&archive, &group, led(&group).1, &listed).await;
@@ -143,10 +150,7 @@ async fn a_new_leader_does_not_go_on_behind_a_log_whose_stand_in_it_has_not_seen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_does_not_end_behind_a_gap_whose_record_the_next_leader_finds_damaged() {
     let directory = TempDir::new().unwrap();
-    let group = group_from_50(&directory).await;
-    let (archive, archiver) = archive_in(&directory);
-    have_applied(&group, Bytes::from_static(b"before")).await;
-    let (base, _) = base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let (group, archive, archiver, base) = with_a_base(&directory).await;
     let stand_in = go_on_behind_a_gap(&archive, &group, &base).await;
     std::fs::write(directory.path().join("archive").join(archive.name_of_base(7, &stand_in.id)), "damaged").unwrap();
     archiver.step(&group).await;
@@ -154,12 +158,7 @@ async fn a_backup_does_not_end_behind_a_gap_whose_record_the_next_leader_finds_d
     assert!(matches!(ended, Err(ArchivingError::Broken(7))), "{ended:?}");
 
     // It begins anew.
-    let made = timeout(Duration::from_secs(30), archiver.base_for_backup(&group, |_| ())).await;
-    let (base, ..) = made.unwrap().unwrap();
-    let last = have_applied(&group, Bytes::from_static(b"word")).await;
-    step_at_once(&archiver, &group).await;
-    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &base.id)).await.unwrap();
-    assert_eq!(ended.unwrap(), last);
+    assert_a_new_backup_ends(&archiver, &group).await;
     group.stop().await;
 }
 
@@ -167,18 +166,10 @@ async fn a_backup_does_not_end_behind_a_gap_whose_record_the_next_leader_finds_d
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_record_far_ahead_of_the_log_keeps_no_backup_from_its_end() {
     let directory = TempDir::new().unwrap();
-    let group = group_from_50(&directory).await;
-    let (archive, archiver) = archive_in(&directory);
-    have_applied(&group, Bytes::from_static(b"before")).await;
-    base::write(&archiver.contact, led(&group), base::Behind::default(), |_| ()).await.unwrap();
+    let (group, archive, archiver, _) = with_a_base(&directory).await;
     let ahead = archive.name_of_base(7, &Base::id(1000, 1));
     std::fs::write(directory.path().join("archive").join(ahead), "damaged").unwrap();
     archiver.step(&group).await;
-    let made = timeout(Duration::from_secs(30), archiver.base_for_backup(&group, |_| ())).await;
-    let (base, ..) = made.unwrap().unwrap();
-    let last = have_applied(&group, Bytes::from_static(b"word")).await;
-    step_at_once(&archiver, &group).await;
-    let ended = timeout(Duration::from_secs(30), archiver.end_for_backup(&group, &base.id)).await.unwrap();
-    assert_eq!(ended.unwrap(), last);
+    assert_a_new_backup_ends(&archiver, &group).await;
     group.stop().await;
 }
