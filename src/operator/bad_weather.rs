@@ -59,6 +59,17 @@ fn refusal(code: u16, message: &str) -> Value {
     json!({"kind": "Status", "status": "Failure", "code": code, "message": message})
 }
 
+/// The first broker has a bound claim of this size, without a note of it.
+fn keep_claim(server: &ApiServer, size: &str) {
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data-orders-0", "namespace": "shop", "uid": "c"},
+        "spec": {"resources": {"requests": {"storage": size}}},
+        "status": {"phase": "Bound", "capacity": {"storage": size}},
+    });
+    server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0", claim);
+}
+
 #[tokio::test(start_paused = true)]
 async fn what_is_refused_is_said_and_tried_again_seldom_until_it_is_taken() {
     let quota = "services \"orders-nodes\" is forbidden: exceeded quota: small, requested: count/services=1";
@@ -314,13 +325,7 @@ async fn what_kubernetes_says_of_pods_and_volumes_keeps_nobody_waiting_where_it_
 async fn a_volume_that_may_not_grow_keeps_nothing_else_from_being_done() {
     let denied = "admission webhook \"sizes.example\" denied the request: no volume is larger than 512Mi";
     let server = ApiServer::new(Weather::RefusesOne("persistentvolumeclaims/data-orders-0", refusal(400, denied)));
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data-orders-0", "namespace": "shop", "uid": "c"},
-        "spec": {"resources": {"requests": {"storage": "512Mi"}}},
-        "status": {"phase": "Bound", "capacity": {"storage": "512Mi"}},
-    });
-    server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0", claim);
+    keep_claim(&server, "512Mi");
     server.keep_formed(|cluster| {
         cluster["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z");
         let destination = json!({"volumeClaim": {"name": "backups"}});
@@ -397,13 +402,7 @@ async fn a_volume_that_cannot_grow_keeps_no_other_one_from_growing() {
 #[tokio::test(start_paused = true)]
 async fn a_claim_without_a_note_gets_one_of_the_size_of_the_spec() {
     let server = ApiServer::new(Weather::Fine);
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data-orders-0", "namespace": "shop", "uid": "c"},
-        "spec": {"resources": {"requests": {"storage": "5Gi"}}},
-        "status": {"phase": "Bound", "capacity": {"storage": "5Gi"}},
-    });
-    server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0", claim);
+    keep_claim(&server, "5Gi");
     server.keep_formed(|_| {});
     under(&server, async {
         sleep(2 * MINUTE).await;
@@ -417,13 +416,7 @@ async fn a_claim_without_a_note_gets_one_of_the_size_of_the_spec() {
 async fn a_stateful_set_that_is_refused_keeps_no_volume_from_growing() {
     let denied = "admission webhook \"images.example\" denied the request: not from there";
     let server = ApiServer::new(Weather::RefusesOne("statefulsets/orders", refusal(400, denied)));
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "data-orders-0", "namespace": "shop", "uid": "c"},
-        "spec": {"resources": {"requests": {"storage": "512Mi"}}},
-        "status": {"phase": "Bound", "capacity": {"storage": "512Mi"}},
-    });
-    server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0", claim);
+    keep_claim(&server, "512Mi");
     server.keep_formed(|_| {});
     under(&server, async {
         sleep(2 * MINUTE).await;
