@@ -17,6 +17,9 @@ use crate::{
 const PURGED_FOR: Duration = Duration::from_secs(1);
 /// The numbers that the first call of a purge names: it is not known yet which message is the last.
 const OPEN: (u64, u64) = (0, u64::MAX);
+/// Why a purge is refused. A leader that waits for a node answers as one that does not lead.
+const NOT_NOW: &str = "the queue has no leader, or that waits to hear what consumers at another broker hold; see that a \
+                       majority of its brokers run, and try again";
 
 impl Inner {
     /// Removes what is ready in a queue now; gives how many messages that were. Its leader is asked for the rest again and again,
@@ -25,7 +28,11 @@ impl Inner {
         let (mut purged, mut numbers) = (0, Some(OPEN));
         while numbers.is_some() {
             let call = Call::Purge { shard: queue.shard, queue: queue.id.get(), numbers };
-            let Reply::Purged { messages, left } = self.ask_about(queue, &call).await? else {
+            let reply = self.ask_about(queue, &call).await.map_err(|refusal| match refusal {
+                Refusal::Unavailable { .. } => unavailable(NOT_NOW),
+                other => other,
+            })?;
+            let Reply::Purged { messages, left } = reply else {
                 return Err(unavailable("the queue's leader gave an answer that makes no sense"));
             };
             purged += messages;
@@ -88,7 +95,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{collections::BTreeSet, sync::Arc};
 
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
@@ -127,6 +134,15 @@ mod tests {
         assert_eq!(purge.as_mut().now_or_never(), None, "it may have been replaced");
         enqueue(&node, &queue, term);
         assert_eq!(purge.await, Some((0, Some((1, 1)))));
+    }
+
+    #[tokio::test]
+    async fn a_purge_that_has_waited_in_vain_for_a_node_says_so() {
+        let (node, queue) = leader_with_message().await;
+        node.replica(queue.shard).unwrap().group.machine().not_heard(BTreeSet::from([2]));
+        tokio::time::pause();
+        assert_eq!(node.purge(&queue).await.unwrap_err().to_string(), NOT_NOW);
+        assert!(node.outbox(queue.shard).is_idle());
     }
 
     #[tokio::test]

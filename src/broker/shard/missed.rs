@@ -1,5 +1,5 @@
 //! Consumers that a leader has given up with their node. That may only be cut off: for a while, their queues do not go with
-//! another consumer.
+//! another consumer, and are not purged.
 
 use std::collections::BTreeMap;
 

@@ -317,21 +317,24 @@ impl ShardState {
     }
 
     /// Begins to purge a queue, or goes on with these numbers. `None` where this replica does not lead, has paused, or does not
-    /// know yet what consumers hold.
+    /// know yet what consumers hold: what seems to be ready may be with those of a node that it misses.
     pub(crate) fn purge(&self, queue: u64, numbers: Option<(u64, u64)>) -> Option<Purge> {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Purge::default()) };
         let ready = lead.handouts.get(&id).map_or(queue.len(), |handout| handout.ready(queue));
+        if ready > 0 && lead.may_have_untold_consumer(id) {
+            return None;
+        }
         let (from, upto) = numbers.unwrap_or((0, u64::MAX));
         Some(Purge { next: queue.first().max(from), last: queue.last().min(upto), messages: ready })
     }
 
     /// What a purge is to remove next. Nobody is handed any of it from now on. `None` where this replica does not lead any
-    /// more.
+    /// more, or does not know any more what consumers hold.
     ///
     /// These messages are named, and not those that stay: of what is held there may be any number.
     pub(crate) fn purge_next(&mut self, queue: QueueId, purge: &mut Purge) -> Option<Vec<u64>> {
-        let lead = self.lead.as_mut().filter(|lead| lead.awaited.is_empty())?;
+        let lead = self.lead.as_mut().filter(|lead| !lead.may_have_untold_consumer(queue))?;
         let Some(stored) = self.machine.queue(queue) else {
             *purge = Purge::default();
             return Some(Vec::new());

@@ -4,6 +4,7 @@ mod backlog;
 mod cut_off;
 mod lost_answers;
 mod pacing;
+mod purging;
 
 use std::sync::{OnceLock, Weak};
 
