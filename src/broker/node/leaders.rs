@@ -53,6 +53,8 @@ struct Other {
     released: u64,
     /// How often the other has released or doubted what this node holds, as far as it was told.
     told: u64,
+    /// How often it has started again, and what the run before held is not taken back yet.
+    starts: u32,
 }
 
 impl Default for Leaders {
@@ -112,6 +114,11 @@ impl Leaders {
         let epoch = self.other(node, |other| other.released) + 1;
         first(epoch);
         self.other(node, |other| other.released = epoch);
+    }
+
+    /// A node has started again: it is handed nothing until [`Inner::release_earlier_run`].
+    pub(super) fn note_start(&self, node: NodeId) {
+        self.other(node, |other| other.starts += 1);
     }
 
     /// Whether another node has a shard among those that it told of last. It stays the last known leader without that.
@@ -293,6 +300,12 @@ impl Inner {
         node == self.id() || self.links.peer(node).is_some_and(|peer| peer.is_reachable())
     }
 
+    /// Whether a node may begin to consume, or get: what is sent can come there, and is not taken back with what its earlier run
+    /// held. Else it asks again. To wait here could hold up every thread.
+    pub(super) fn may_hand_to(&self, node: NodeId) -> bool {
+        self.reaches(node) && self.leaders.other(node, |other| other.starts == 0)
+    }
+
     /// Releases what nodes hold that are out of reach for too long, or are none of this cluster any more, until this one
     /// stops. Looked at again and again: such a node may still reach this one, and ask for more.
     ///
@@ -318,10 +331,10 @@ impl Inner {
         }
     }
 
-    /// Attaches a consumer of a node, where this one leads its shard; `None` where it does not, or what is sent to the other
-    /// node would not come there: it is asked again then.
+    /// Attaches a consumer of a node, where this one leads its shard; `None` where it does not, or may hand nothing to the
+    /// other node: it is asked again then.
     pub(super) fn attach(&self, node: NodeId, shard: u32, attachment: &Attachment) -> Option<bool> {
-        let replica = self.replica(shard).filter(|_| self.reaches(node))?;
+        let replica = self.replica(shard).filter(|_| self.may_hand_to(node))?;
         let queue = QueueId::new(attachment.queue)?;
         if replica.group.machine().machine().queue(queue).is_some() {
             return replica.group.machine().attach(node, attachment);
@@ -352,6 +365,12 @@ impl Inner {
             }
         });
         self.tell_leads(node);
+    }
+
+    /// A node's start was noted: what it held, it holds no more.
+    pub(super) fn release_earlier_run(&self, node: NodeId) {
+        self.release(node);
+        self.leaders.other(node, |other| other.starts = other.starts.saturating_sub(1));
     }
 
     /// What this node has too little of.

@@ -34,13 +34,8 @@ impl Receive for Inner {
         if let Some(why) = self.misplaced() {
             return Err(why);
         }
-        let has_started = {
-            let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
-            has_started_again(&mut runs, hello)
-        };
-        if hello.node != 0 && has_started {
-            // What it held, it holds no more.
-            self.release(hello.node);
+        if self.note_run(hello) {
+            self.release_earlier_run(hello.node);
         }
         Ok(own)
     }
@@ -114,6 +109,17 @@ impl Receive for Inner {
 }
 
 impl Inner {
+    /// Gives whether a node of the cluster says hello that has started again, to the first of its connections only.
+    fn note_run(&self, hello: &Hello) -> bool {
+        let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_started = has_started_again(&mut runs, hello) && hello.node != 0;
+        if has_started {
+            // Under the lock: its other connections are served as soon as they find this run.
+            self.leaders.note_start(hello.node);
+        }
+        has_started
+    }
+
     pub(super) fn on_notice(&self, from: NodeId, notice: Notice) {
         match notice {
             Notice::Leads { shards, alarm, accepts, epoch, time } => {
@@ -196,7 +202,7 @@ impl Inner {
             Call::Attach { shard, attachment } => {
                 self.attach(from, shard, &attachment).map_or(Reply::NotLeader, Reply::Attached)
             }
-            Call::Get { .. } if !self.reaches(from) => Reply::NotLeader,
+            Call::Get { .. } if !self.may_hand_to(from) => Reply::NotLeader,
             Call::Get { shard, queue, number, again, room, term } => {
                 let key = ConsumerKey { node: from, consumer: number };
                 let got = self.get_here(key, shard, queue, again, term).await;
@@ -297,11 +303,15 @@ fn same(a: &str, b: &str) -> bool {
 mod tests {
     use std::collections::BTreeSet;
 
+    use bytes::BytesMut;
+    use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
+    use ferrymq_replication::{Applied, Machine as _};
     use futures::FutureExt as _;
 
     use super::*;
     use crate::{
         gateway::NewConsumer,
+        link::Attachment,
         node::{Only, fixture::leader, requests::PAUSE},
     };
 
@@ -352,6 +362,29 @@ mod tests {
         assert!(get.as_mut().now_or_never().is_none());
         node.on_leads(node.id(), vec![(queue.shard, term + 2)], None, true, 0);
         assert!(matches!(timeout(PATIENCE, get).await, Ok(Ok(None))));
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_started_again_is_handed_nothing_until_what_it_held_is_taken_back() {
+        let (node, queue, term) = leader().await;
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.create(queue.id);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        let replica = node.replica(queue.shard).unwrap();
+        replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
+        // It reaches no other one.
+        let (from, shard, queue) = (node.id(), queue.shard, queue.id.get());
+        let window = Window { deliveries: 10, bytes: 1000 };
+        let attachment = Attachment { queue, consumer: 7, prefetch: None, window, priority: 0, exclusive: false };
+        let get = || node.answer_call(from, Call::Get { shard, queue, number: 8, again: false, room: 0, term });
+
+        let heard = [3, 5, 5].map(|run| node.note_run(&Hello { node: from, run, ..Hello::default() }));
+        assert_eq!(heard, [false, true, false]);
+        assert_eq!(node.attach(from, shard, &attachment), None);
+        assert!(matches!(get().await, Ok(Reply::NotLeader)));
+        node.release_earlier_run(from);
+        assert_eq!(node.attach(from, shard, &attachment), Some(true));
+        assert!(matches!(get().await, Ok(Reply::Got(None))));
     }
 
     #[test]
