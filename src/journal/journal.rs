@@ -24,6 +24,7 @@ use crate::{
     statistics::{Counts, Statistics},
     turns::Turns,
     waits::{DiskWait, Waits},
+    watched_disk::unwatched,
     writer::Writer,
 };
 
@@ -201,15 +202,20 @@ impl Journal {
     /// [`ReadError::Gone`] where the segment was deleted, [`ReadError::Damaged`] where the bytes are not those that were
     /// written, [`ReadError::Disk`] where the disk refuses, or the record's append failed.
     pub fn read(&self, position: Position) -> Result<Bytes, ReadError> {
-        self.read_quietly(position).map_err(|error| self.handle.shared.damaged(error))
+        self.payload(position).map_err(|error| self.handle.shared.damaged(error))
     }
 
-    /// As [`Journal::read`], but only the caller hears of damage, and not who asked for that by [`Journal::on_damage`].
+    /// As [`Journal::read`], but only the caller hears of damage, and not who asked for that by [`Journal::on_damage`]; nor
+    /// does a [`WatchedDisk`](crate::WatchedDisk) note it. For scrubbing, which nobody waits for.
     ///
     /// # Errors
     ///
     /// As [`Journal::read`].
     pub fn read_quietly(&self, position: Position) -> Result<Bytes, ReadError> {
+        unwatched(|| self.payload(position))
+    }
+
+    fn payload(&self, position: Position) -> Result<Bytes, ReadError> {
         let Position { segment, offset, .. } = position;
         let shared = &self.handle.shared;
         let (file, seal) = {

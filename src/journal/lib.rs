@@ -31,6 +31,7 @@
 //! | `verify.rs` | [`fn@verify`]: looks at a journal offline |
 //! | `relocate.rs` | [`fn@relocate`]: moves a journal away as it is; [`remove_spares`]: has it make room |
 //! | `disk.rs`, `system_disk.rs`, `read_only_disk.rs` | [`Disk`]: what is asked of a disk, the real one, and that one only read |
+//! | `watched_disk.rs` | [`WatchedDisk`]: a disk that notes its reads, by which one that hangs is found |
 //! | `statistics.rs` | what the journal has done, in figures |
 //! | `atomic_file.rs` | small files beside the journal that are replaced as a whole |
 //! | `fuzz.rs` | any bytes as the records of segments, for `cargo xtask fuzz` |
@@ -69,6 +70,7 @@ mod system_disk;
 mod turns;
 mod verify;
 mod waits;
+mod watched_disk;
 mod writer;
 
 pub use dead::FoundDead;
@@ -87,3 +89,4 @@ pub use system_disk::SystemDisk;
 pub use turns::Turns;
 pub use verify::{IndexReport, Report, SegmentReport, TornTail, verify, verify_and_tell};
 pub use waits::DiskWait;
+pub use watched_disk::WatchedDisk;

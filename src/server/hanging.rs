@@ -1,5 +1,6 @@
 //! Finds a disk that hangs. Its broker would go on leading by the disks of the others, keep in memory all that it cannot write,
-//! and in the end hold back the publishers of the whole cluster.
+//! and in the end hold back the publishers of the whole cluster. Where only a read hangs, its heartbeats go on, and nobody does
+//! in its place what waits for that read.
 
 use std::time::Duration;
 
@@ -10,34 +11,46 @@ const LOOK: Duration = Duration::from_secs(1);
 const LOOKS_AT_A_CALL: u32 = 30;
 /// For so many the next segment may be waited for, which is as much as eight of the largest writes.
 const LOOKS_AT_A_SEGMENT: u32 = 8 * LOOKS_AT_A_CALL;
+/// For so many one read may last. Little memory fills meanwhile, and the kernel may try a bad place for minutes before it
+/// answers with an error. But well below the 45 minutes after which the Raft library may stay stuck though the read ends.
+const LOOKS_AT_A_READ: u32 = 600;
 
 /// Tells `end` why, once the disk hangs. That is a task of its own: who closes the journal waits for the disk, and does nothing
 /// else meanwhile.
 pub(crate) fn watch_disk(
     present: impl Fn() -> Option<DiskWait> + Send + 'static,
+    oldest_read: impl Fn() -> Option<u64> + Send + 'static,
     end: impl FnOnce(String) + Send + 'static,
 ) {
     tokio::spawn(async move {
-        let seconds = until_it_hangs(present).await;
+        let (what, seconds) = tokio::select! {
+            seconds = until_it_hangs(present) => ("a write or a sync of the journal", seconds),
+            seconds = until_it_lasts(oldest_read, |_| LOOKS_AT_A_READ) => ("a read", seconds),
+        };
         end(format!(
-            "the disk hangs: a write or a sync of the journal has not ended in {seconds} s. This broker ends, so that it holds up \
-             no others; look at its volume, and at the kernel's log on its machine"
+            "the disk hangs: {what} has not ended in {seconds} s. This broker ends, so that it holds up no others; \
+             look at its volume, and at the kernel's log on its machine"
         ));
     });
 }
 
-/// Returns once one wait for the disk has lasted too long, with the seconds for which it was seen.
+/// Returns once one wait of the journal's writer has lasted too long, with the seconds for which it was seen.
+async fn until_it_hangs(present: impl Fn() -> Option<DiskWait>) -> u32 {
+    let most = |wait: DiskWait| if matches!(wait, DiskWait::Segment(_)) { LOOKS_AT_A_SEGMENT } else { LOOKS_AT_A_CALL };
+    until_it_lasts(present, most).await
+}
+
+/// Returns once one wait was seen for the `most` looks that it may last, with their number.
 ///
 /// Looks are counted, and not the time: a process that was itself stopped, or whose machine was, has missed them.
-async fn until_it_hangs(present: impl Fn() -> Option<DiskWait>) -> u32 {
+async fn until_it_lasts<W: Copy + PartialEq>(present: impl Fn() -> Option<W>, most: impl Fn(W) -> u32) -> u32 {
     let (mut before, mut looks) = (None, 0);
     loop {
         tokio::time::sleep(LOOK).await;
         let now = present();
         looks = if now.is_some() && now == before { looks + 1 } else { 0 };
         before = now;
-        let most = if matches!(now, Some(DiskWait::Segment(_))) { LOOKS_AT_A_SEGMENT } else { LOOKS_AT_A_CALL };
-        if looks >= most {
+        if now.is_some_and(|wait| looks >= most(wait)) {
             return looks;
         }
     }
@@ -65,9 +78,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_disk_is_watched_whatever_is_done_meanwhile() {
         let (tell, mut told) = tokio::sync::oneshot::channel();
-        watch_disk(|| Some(DiskWait::Call(1)), move |why| tell.send(why).unwrap());
+        watch_disk(|| Some(DiskWait::Call(1)), || None, move |why| tell.send(why).unwrap());
         tokio::time::sleep(HOUR).await;
         assert!(told.try_recv().unwrap().contains("has not ended in 30 s"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_read_that_does_not_end_ends_the_broker_and_many_slow_ones_do_not() {
+        let (began, (tell, mut told)) = (Instant::now(), tokio::sync::oneshot::channel());
+        // Six that are slow, and from the end of the hour one that hangs.
+        let oldest = move || Some((began.elapsed().as_secs() / 590).min(6));
+        watch_disk(|| None, oldest, move |why| tell.send(why).unwrap());
+        tokio::time::sleep(HOUR).await;
+        assert!(told.try_recv().is_err());
+        tokio::time::sleep(HOUR).await;
+        assert!(told.try_recv().unwrap().contains("a read has not ended in 600 s"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use std::{
 use ferrymq_admin_api::{Configuration, Protocol};
 use ferrymq_amqp::Complaints;
 use ferrymq_broker::{Network, Node, Settings, Tcp};
-use ferrymq_journal::{Options, SystemDisk};
+use ferrymq_journal::{Options, SystemDisk, WatchedDisk};
 use ferrymq_management::{EmptyToken, Token};
 use futures::future::BoxFuture;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
@@ -107,6 +107,7 @@ pub fn read_configuration(path: &Path) -> Result<Configuration, StartError> {
 /// A broker that runs.
 pub struct Running {
     node: Node,
+    disk: WatchedDisk,
     admin: SocketAddr,
     metrics: Option<SocketAddr>,
     clients: Vec<(String, SocketAddr)>,
@@ -162,13 +163,14 @@ async fn open_and_listen(
     let cluster = &configuration.cluster;
     let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes));
     let restore_from = configuration.restore_from.as_ref().map(archives::opener);
+    let watched = WatchedDisk::new(Arc::new(SystemDisk));
     let settings = Settings {
         ordinal,
         zone,
         version: VERSION.to_owned(),
         level: ferrymq_broker::LATEST_LEVEL,
         directory: configuration.data_directory.clone(),
-        disk: Arc::new(SystemDisk),
+        disk: Arc::new(watched.clone()),
         journal: Options::default(),
         network,
         peer_address: configuration.peer_address.clone(),
@@ -230,6 +232,7 @@ async fn open_and_listen(
     let _files = certificates.keep_up();
     Ok(Running {
         node,
+        disk: watched,
         admin: admin_address,
         metrics: metrics_address,
         clients: addresses,
@@ -293,8 +296,8 @@ impl Running {
     /// Tells `end` why, once the broker's disk hangs; also while the broker stops, and as long as the runtime runs. The process must
     /// end then without stopping or dropping the broker, or its runtime: each of these waits for that disk.
     pub fn when_it_hangs(&self, end: impl FnOnce(String) + Send + 'static) {
-        let node = self.node.clone();
-        watch_disk(move || node.disk_wait(), end);
+        let (node, disk) = (self.node.clone(), self.disk.clone());
+        watch_disk(move || node.disk_wait(), move || disk.oldest_read(), end);
     }
 
     /// Hands over, lets clients go, and stops.
