@@ -52,10 +52,14 @@ pub struct Handout {
     consumers: BTreeMap<ConsumerKey, Attached>,
     /// Consumers that have room: by priority, the highest first; among equals, whoever was served longest ago first.
     with_room: BTreeMap<(Reverse<i32>, u64), ConsumerKey>,
-    /// Consumers that rest, as they gave back all that they got.
+    /// Consumers that rest, as they or those before them gave back all that they got.
     resting: BTreeSet<ConsumerKey>,
     /// A message has left the queue since messages were handed out last.
     has_moved: bool,
+    /// Consumers that began behind a counted return, since a message left the queue.
+    tries: u32,
+    /// A return was counted since the last of those, and since consumers were woken.
+    has_come_back: bool,
     /// The last turn that was given to a consumer.
     turn: u64,
 }
@@ -168,6 +172,7 @@ impl Handout {
     /// A message has left the queue.
     pub fn removed(&mut self, message: u64) {
         self.has_moved = true;
+        self.tries = 0;
         self.let_go(message, true);
         self.returned.remove(message);
     }

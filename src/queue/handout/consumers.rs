@@ -7,6 +7,8 @@ use crate::{ConsumerKey, Holding, UnderWay, Window};
 
 /// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
 const SPARE_RETURNS: u32 = 16;
+/// Consumers that begin one after the other, each behind a return and with nothing settled, before further ones begin at rest.
+const SPARE_TRIES: u32 = 100;
 
 /// A consumer, and how much more it may get.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,12 +70,26 @@ impl Handout {
         self.detach(key);
         self.turn += 1;
         let (held, turn) = (self.holdings.count(key), self.turn);
-        let attached = Attached { consumer, held, most_held: held, returns: 0, is_resting: false, under_way, turn };
+        let is_resting = held == 0 && self.begins_at_rest();
+        if is_resting {
+            self.resting.insert(key);
+        }
+        let attached = Attached { consumer, held, most_held: held, returns: 0, is_resting, under_way, turn };
         if attached.has_room() {
             self.with_room.insert(attached.place(), key);
         }
         self.consumers.insert(key, attached);
         true
+    }
+
+    /// Counts a consumer that begins; gives whether it is to rest first. A worker that crashes is a new consumer each time, and
+    /// only its queue can tell that it gives all back.
+    fn begins_at_rest(&mut self) -> bool {
+        if self.tries >= SPARE_TRIES {
+            return self.has_come_back;
+        }
+        self.tries += u32::from(std::mem::take(&mut self.has_come_back));
+        false
     }
 
     /// Detaches a consumer; what it holds stays held. Gives whether it was there.
@@ -100,6 +116,7 @@ impl Handout {
     /// comes to rest by that, until any message of the queue is settled or it is woken. The message is ready for others as ever.
     pub fn count_return(&mut self, holding: Holding, node: u64) {
         let Some(key) = self.who_returns(holding, node) else { return };
+        self.has_come_back = true;
         let Some(attached) = self.consumers.get_mut(&key) else { return };
         attached.returns = attached.returns.saturating_add(1);
         if attached.returns >= attached.most_held.saturating_add(SPARE_RETURNS) {
@@ -112,6 +129,7 @@ impl Handout {
     ///
     /// It is all the room of all of them: what they cannot take is handed out first, and may fill any less.
     pub fn wake(&mut self) -> bool {
+        self.has_come_back = false;
         let resting = std::mem::take(&mut self.resting);
         for key in &resting {
             self.change(*key, |found| found.is_resting = false);

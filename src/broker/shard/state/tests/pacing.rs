@@ -51,6 +51,17 @@ impl Backlog {
         deliveries
     }
 
+    /// Each of these consumers ends, what it held comes back, and the next one begins. Gives how many of them held something.
+    fn crash(&mut self, consumers: std::ops::Range<u64>) -> usize {
+        let mut served = 0;
+        for consumer in consumers {
+            self.state.detach(ConsumerKey { node: 2, consumer }, QUEUE.get());
+            served += usize::from(self.consume(|_| false) > 0);
+            assert_eq!(self.state.attach(2, &attachment(consumer + 1)), Some(true));
+        }
+        served
+    }
+
     fn look(&mut self, times: u32) {
         (0..times).for_each(|_| self.state.pace(true));
     }
@@ -106,4 +117,25 @@ fn what_a_resting_consumer_gave_back_goes_to_another_at_once() {
     assert_eq!(backlog.consume(|_| false), BEFORE_REST);
     assert_eq!(backlog.state.attach(3, &attachment(8)), Some(true));
     assert_eq!(*backlog.told.delivered.lock().unwrap(), [(3, 1, true)]);
+}
+
+#[test]
+fn who_crashes_again_and_again_is_served_only_now_and_then_while_a_disk_is_short() {
+    assert_eq!(Backlog::new(false).crash(7..207), 200);
+    let mut backlog = Backlog::new(true);
+    assert_eq!(backlog.crash(7..207), 101);
+    backlog.look(LOOKS_OF_REST);
+    assert_eq!(backlog.crash(207..217), 1);
+    backlog.state.pace(false);
+    assert_eq!(backlog.crash(217..227), 10);
+}
+
+#[test]
+fn new_consumers_are_served_at_once_again_when_a_message_was_settled() {
+    let mut backlog = Backlog::new(true);
+    backlog.crash(7..207);
+    backlog.look(LOOKS_OF_REST);
+    assert!(backlog.consume(|_| true) > 1, "who works goes on");
+    backlog.crash(207..208);
+    assert_eq!(backlog.crash(208..218), 10);
 }
