@@ -112,6 +112,13 @@ impl Inner {
     /// Deletes a queue in its shard, where this node leads that.
     pub(super) async fn delete_here(&self, shard: u32, queue: u64, only: Only) -> Option<Deletion> {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        // A refusal destroys nothing, and needs no entry: clients that ask again and again would use up the last room of a disk.
+        if self.spares_disks() && why_it_stays(&replica, queue, only).is_some() {
+            replica.catch_up().await?;
+            if let Some(refusal) = why_it_stays(&replica, queue, only) {
+                return Some(refusal);
+            }
+        }
         replica.prove_majority().await?;
         let (term, messages) = match replica.group.machine().close(queue, only)? {
             Closing::InUse => return Some(Deletion::InUse),
@@ -304,6 +311,15 @@ impl Inner {
         let leads = open.group.leadership().borrow().leading;
         leads && matches!(timeout(MAJORITY_WITHIN, open.group.committed_now()).await, Ok(Ok(_)))
     }
+}
+
+/// Why a queue is not to be deleted, as its leader has it now. Nothing also while an earlier deletion is being decided.
+fn why_it_stays(replica: &Replica, queue: QueueId, only: Only) -> Option<Deletion> {
+    let counts = replica.group.machine().count(&[queue.get()])?.pop()?;
+    if only.if_unused && counts.consumers > 0 {
+        return Some(Deletion::InUse);
+    }
+    (only.if_empty && counts.messages > 0).then_some(Deletion::NotEmpty { messages: counts.messages })
 }
 
 /// Whether the catalogue knows that a session is over: its node is none any more.

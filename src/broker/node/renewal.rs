@@ -34,6 +34,14 @@ impl Inner {
     /// The same, where this node leads the shard; `None` where whoever leads is to be asked again.
     pub(super) async fn note_consumer_here(&self, shard: u32, queue: u64) -> Option<()> {
         let (replica, queue) = (self.replica(shard)?, QueueId::new(queue)?);
+        // Consumers that come again and again would use up the last room of a disk with what is noted already.
+        let is_noted = || replica.group.machine().is_noted(queue, |node| self.is_within_reach(node));
+        if self.spares_disks() && is_noted() {
+            replica.catch_up().await?;
+            if is_noted() {
+                return Some(());
+            }
+        }
         let term = replica.prove_majority().await?;
         // It may have been lost meanwhile, and the queue declared again: the note would come behind that.
         if !replica.group.machine().has_consumer(queue, |node| self.is_within_reach(node)) {

@@ -43,14 +43,22 @@ impl Inner {
 mod tests {
     use std::{pin::pin, sync::Arc};
 
-    use ferrymq_core::{BindingDeclaration, ExchangeName, QueueName, Refusal, RoutingKey, Session as _};
+    use bytes::{Bytes, BytesMut};
+    use ferrymq_core::{
+        BindingDeclaration, ExchangeName, Message, Properties, QueueName, Refusal, RoutingKey, Session as _,
+    };
+    use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::future::join_all;
     use tokio::time::Instant;
 
     use super::*;
     use crate::{
-        node::fixture::{lead_catalogue, leader_with, session_at, settings, until},
+        link::Attachment,
+        node::{
+            Deletion, Only, QueuePlace,
+            fixture::{lead_catalogue, leader_with, session_at, settings, until},
+        },
         session::Session,
     };
 
@@ -88,6 +96,58 @@ mod tests {
         let refused = session.bind(binding("none", "old")).await;
         assert!(matches!(refused, Err(Refusal::NotFound { .. })), "{refused:?}");
         assert_eq!(node.seen_of_catalogue(), before);
+    }
+
+    /// Gives the queue of a node a message and a consumer, with which it is to go.
+    async fn queue_in_use(node: &Inner) -> QueuePlace {
+        let queue = node.catalogue(|catalogue| QueuePlace::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap();
+        let message = Message {
+            exchange: ExchangeName::default_exchange(),
+            routing_key: RoutingKey::new("q").unwrap(),
+            properties: Properties::default(),
+            body: Bytes::from_static(b"m"),
+        };
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.create(queue.id);
+        commands.enqueue(queue.id, &message);
+        commands.passing(queue.id);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        let replica = node.replica(queue.shard).unwrap();
+        replica.group.propose(entry.freeze()).await.unwrap().applied().await.unwrap();
+        // It is paused, and is handed nothing.
+        let (id, window, prefetch) = (queue.id.get(), Window::default(), Some(0));
+        let attachment = Attachment { queue: id, consumer: 1, prefetch, window, priority: 0, exclusive: false };
+        assert_eq!(replica.group.machine().attach(node.id(), &attachment), Some(true));
+        queue
+    }
+
+    /// The last entry of a queue's shard.
+    async fn written(node: &Inner, queue: &QueuePlace) -> u64 {
+        node.replica(queue.shard).unwrap().group.committed_now().await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_deletion_that_is_refused_is_not_written_to_a_full_disk() {
+        let (node, _session) = on_a_full_disk().await;
+        let queue = queue_in_use(&node).await;
+        let before = written(&node, &queue).await;
+        let delete = |if_unused, if_empty| node.delete_here(queue.shard, queue.id.get(), Only { if_unused, if_empty });
+        assert_eq!(delete(true, false).await, Some(Deletion::InUse));
+        assert_eq!(delete(false, true).await, Some(Deletion::NotEmpty { messages: 1 }));
+        assert_eq!(written(&node, &queue).await, before);
+    }
+
+    #[tokio::test]
+    async fn a_further_consumer_of_an_auto_delete_queue_is_not_written_to_a_full_disk() {
+        let (node, _session) = on_a_full_disk().await;
+        let queue = queue_in_use(&node).await;
+        let before = written(&node, &queue).await;
+        assert_eq!(node.note_consumer_here(queue.shard, queue.id.get()).await, Some(()));
+        assert_eq!(written(&node, &queue).await, before);
+
+        let replica = node.replica(queue.shard).unwrap();
+        assert!(replica.group.machine().renew(queue.id, |_| false).is_some());
+        assert!(!replica.group.machine().is_noted(queue.id, |_| true), "a renewal is under way");
     }
 
     #[tokio::test]

@@ -44,6 +44,12 @@ impl ShardState {
         handout.is_some_and(|handout| is_consumed(handout, &reaches))
     }
 
+    /// Whether a queue has a consumer within reach and is noted to go with its last one, and no renewal is about to undo that.
+    pub(crate) fn is_noted(&self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> bool {
+        let is_open = self.lead.as_ref().is_some_and(|lead| !lead.is_closing(queue));
+        is_open && self.machine.is_passing(queue) && self.has_consumer(queue, reaches)
+    }
+
     /// Queues that have a consumer within reach, and are not noted to go with their last one.
     pub(crate) fn consumed_and_staying(&self, reaches: impl Fn(NodeId) -> bool) -> Vec<QueueId> {
         let Some(lead) = &self.lead else { return Vec::new() };
