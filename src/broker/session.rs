@@ -81,7 +81,7 @@ impl Session {
         let turn = AtomicU32::new(number as u32);
         let memory = node.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
-        let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::default());
+        let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::new(identity.address));
         let session = Self {
             node,
             number,

@@ -19,7 +19,8 @@ use tokio::{
 use super::{
     OpenSession, ScrubFigures, Settings, clock::Clocks, crowd::Crowd, currency::Currency, distant_reads::DistantReads,
     late::AllPutOff, leaders::Leaders, left_behind::LeftBehind, log_answers::LogAnswers, memory_alarm::MemoryAlarm,
-    passwords::Passwords, reach::Reach, search::Search, topic_room::TopicRoom, willingness::Willingness,
+    passwords::Passwords, reach::Reach, search::Search, sparing::Additions, topic_room::TopicRoom,
+    willingness::Willingness,
 };
 use crate::{
     access::Access,
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     /// Held while it is looked whether they are to, and told: or clients may be told last what was found first.
     pub(super) updating_blocked: Mutex<()>,
     pub(super) memory_alarm: MemoryAlarm,
+    pub(super) additions: Additions,
     pub(super) willingness: Willingness,
     pub(super) stopping: AtomicBool,
     pub(super) was_ready: AtomicBool,
@@ -168,6 +170,7 @@ impl Inner {
             blocked: watch::channel(None).0,
             updating_blocked: Mutex::default(),
             memory_alarm: MemoryAlarm::default(),
+            additions: Additions::default(),
             willingness: Willingness::default(),
             stopping: AtomicBool::new(false),
             was_ready: AtomicBool::new(false),

@@ -1,29 +1,57 @@
 //! How what clients declare and bind is paced while a disk is short of space: each change is written on every node, and takes of
 //! the room that is left for consumers. See docs/decisions/0056-changes-on-a-full-disk.md.
 
-use std::time::Duration;
+use std::{collections::HashMap, net::IpAddr, sync::PoisonError, time::Duration};
 
 use tokio::{sync::Mutex, time::sleep};
 
 use super::Inner;
 
-/// So many additions of a session go on at once.
+/// So many additions of an address go on at once.
 const AT_ONCE: u32 = 1000;
 /// Each further one waits for so long, one after the other.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Addresses whose additions are counted. Each session of any other counts for itself.
+const ADDRESSES: usize = 4096;
+
+/// How much each address has added since a disk is short of space: a client that connects again does not begin anew.
+/// Not by the network of one of IPv6, as shares are: all pods of a machine would wait for one that is broken.
+#[derive(Default)]
+pub(super) struct Additions(std::sync::Mutex<HashMap<IpAddr, u32>>);
+
+impl Additions {
+    /// Counts one more; gives how many came before it.
+    fn count(&self, address: IpAddr) -> u32 {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let before = all.get(&address).copied().unwrap_or(0);
+        if before > 0 || all.len() < ADDRESSES {
+            all.insert(address, before.saturating_add(1));
+        }
+        before
+    }
+
+    /// There is room again.
+    pub(super) fn forget(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = HashMap::new();
+    }
+}
 
 /// How much a session has added to the catalogue while a disk was short of space. No session waits for another.
-#[derive(Default)]
 pub(crate) struct Pace {
+    address: IpAddr,
     added: Mutex<u32>,
 }
 
 impl Pace {
+    pub(crate) fn new(address: IpAddr) -> Self {
+        Self { address, added: Mutex::new(0) }
+    }
+
     /// Waits until the session may add one more, for as long as a disk `is_short`.
-    pub(crate) async fn until_next(&self, is_short: impl Fn() -> bool) {
+    async fn until_next(&self, additions: &Additions, is_short: impl Fn() -> bool) {
         // Held meanwhile: more channels make it no quicker.
         let mut added = self.added.lock().await;
-        if *added >= AT_ONCE && is_short() {
+        if additions.count(self.address).max(*added) >= AT_ONCE && is_short() {
             sleep(PAUSE).await;
         }
         *added = added.saturating_add(1);
@@ -31,6 +59,11 @@ impl Pace {
 }
 
 impl Inner {
+    /// Waits until the session of this pace may add one more to the catalogue.
+    pub(crate) async fn until_next_addition(&self, pace: &Pace) {
+        pace.until_next(&self.additions, || self.spares_disks()).await;
+    }
+
     /// Whether publishers wait, and a disk is short of space.
     pub(crate) fn spares_disks(&self) -> bool {
         // The disk is asked only then.
@@ -41,7 +74,7 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::{pin::pin, sync::Arc};
+    use std::{net::Ipv4Addr, pin::pin, sync::Arc};
 
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{
@@ -61,6 +94,10 @@ mod tests {
         },
         session::Session,
     };
+
+    fn pace_at(address: u8) -> Pace {
+        Pace::new(Ipv4Addr::new(10, 0, 0, address).into())
+    }
 
     fn binding(exchange: &str, key: &str) -> BindingDeclaration {
         BindingDeclaration {
@@ -176,10 +213,31 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_session_that_adds_without_end_is_paced_on_all_its_channels_until_there_is_room() {
-        let (pace, begun) = (Pace::default(), Instant::now());
-        join_all((0..AT_ONCE + 10).map(|_| pace.until_next(|| true))).await;
+        let (pace, additions, begun) = (pace_at(1), Additions::default(), Instant::now());
+        join_all((0..AT_ONCE + 10).map(|_| pace.until_next(&additions, || true))).await;
         assert_eq!(begun.elapsed().as_secs(), 10);
-        pace.until_next(|| false).await;
+        pace.until_next(&additions, || false).await;
+        assert_eq!(begun.elapsed().as_secs(), 10);
+    }
+
+    #[test]
+    fn addresses_are_counted_up_to_a_number_and_those_go_on_being_counted() {
+        let additions = Additions::default();
+        let addresses = || (0..).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))).take(ADDRESSES + 10);
+        assert!(addresses().all(|address| additions.count(address) == 0));
+        assert_eq!(addresses().filter(|address| additions.count(*address) == 1).count(), ADDRESSES);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_connects_again_for_each_addition_is_paced_and_one_of_another_address_is_not() {
+        let (additions, begun) = (Additions::default(), Instant::now());
+        for _ in 0..AT_ONCE + 10 {
+            pace_at(1).until_next(&additions, || true).await;
+        }
+        assert_eq!(begun.elapsed().as_secs(), 10);
+        pace_at(2).until_next(&additions, || true).await;
+        additions.forget();
+        pace_at(1).until_next(&additions, || true).await;
         assert_eq!(begun.elapsed().as_secs(), 10);
     }
 }

@@ -252,6 +252,9 @@ impl Inner {
         while !self.is_stopping() {
             turns.tick().await;
             let is_short = self.is_any_disk_short();
+            if !is_short {
+                self.additions.forget();
+            }
             for (_, replica) in self.all_replicas() {
                 replica.group.machine().shrink();
                 replica.group.machine().pace(is_short);

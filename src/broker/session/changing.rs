@@ -61,7 +61,7 @@ impl Session {
         if answer.is_some() || added_by(command).is_none() {
             return Ok(answer);
         }
-        self.pace.until_next(|| self.node.spares_disks()).await;
+        self.node.until_next_addition(&self.pace).await;
         // That may have taken long: another client may have made the same, or have a queue of this name for itself by now.
         self.node.catch_up().await?;
         if let Command::Bind { binding, .. } = command {
