@@ -542,6 +542,8 @@ impl SessionPort for Session {
     }
 
     async fn get(&self, name: &QueueName) -> Result<Option<Gotten>, Refusal> {
+        // First: a right may be taken away meanwhile.
+        self.pace.until_next_get(|| self.node.spares_disks()).await;
         self.may(Permission::Read, name)?;
         self.with_queue(name, |_, place| self.get_from(name, place)).await
     }
@@ -555,6 +557,7 @@ impl SessionPort for Session {
                 run.iter().for_each(|_| self.logs.settled(reader));
                 continue;
             }
+            self.pace.note(settlement);
             self.node.settle(self.number, (shard, queue), run, settlement);
         }
     }

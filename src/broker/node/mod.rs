@@ -9,7 +9,7 @@
 //! | `requests.rs` | changing the catalogue, asking a shard's leader, putting commands into a shard |
 //! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
 //! | `crowd.rs` | how many changes of the catalogue clients have under way |
-//! | `sparing.rs` | the pace of what clients declare and bind while a disk is short of space |
+//! | `sparing.rs` | the pace of what clients declare, bind and get in vain while a disk is short of space |
 //! | `deletion.rs` | the one way in which a queue is deleted |
 //! | `purging.rs` | how a queue is purged, and only once |
 //! | `owned.rs` | the exclusive queues that sessions count on, and the end of a session that has lost one |

@@ -1,13 +1,22 @@
-//! How what clients declare and bind is paced while a disk is short of space: each change is written on every node, and takes of
+//! How what clients declare, bind and get in vain is paced while a disk is short of space: each is written, and takes of
 //! the room that is left for consumers. See docs/decisions/0056-changes-on-a-full-disk.md.
 
-use std::{collections::HashMap, net::IpAddr, sync::PoisonError, time::Duration};
+use std::{
+    collections::HashMap,
+    net::IpAddr,
+    sync::{
+        PoisonError,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
+use ferrymq_core::Settlement;
 use tokio::{sync::Mutex, time::sleep};
 
 use super::Inner;
 
-/// So many additions of an address go on at once.
+/// So many additions of an address go on at once, and so many returns on end of a session.
 const AT_ONCE: u32 = 1000;
 /// Each further one waits for so long, one after the other.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -36,15 +45,41 @@ impl Additions {
     }
 }
 
-/// How much a session has added to the catalogue while a disk was short of space. No session waits for another.
+/// How much a session has written that frees nothing, which counts while a disk is short of space. No session waits for another.
 pub(crate) struct Pace {
     address: IpAddr,
     added: Mutex<u32>,
+    /// How often it has given messages back since it settled one.
+    returns: AtomicU32,
+    /// Held by the get that waits.
+    getting: Mutex<()>,
 }
 
 impl Pace {
     pub(crate) fn new(address: IpAddr) -> Self {
-        Self { address, added: Mutex::new(0) }
+        Self { address, added: Mutex::new(0), returns: AtomicU32::new(0), getting: Mutex::new(()) }
+    }
+
+    /// The session has done this with messages of a queue.
+    pub(crate) fn note(&self, settlement: Settlement) {
+        let returns = match settlement {
+            Settlement::Requeue => self.returns.load(Ordering::Relaxed).saturating_add(1),
+            Settlement::Accept | Settlement::Discard => 0,
+        };
+        self.returns.store(returns, Ordering::Relaxed);
+    }
+
+    /// Waits until the session may get one more message, for as long as it gives all back and a disk `is_short`. Here and not at
+    /// the queue's leader, who cannot tell whose a get is.
+    pub(crate) async fn until_next_get(&self, is_short: impl Fn() -> bool) {
+        let is_paced = || self.returns.load(Ordering::Relaxed) >= AT_ONCE && is_short();
+        if !is_paced() {
+            return;
+        }
+        let _one_at_a_time = self.getting.lock().await;
+        if is_paced() {
+            sleep(PAUSE).await;
+        }
     }
 
     /// Waits until the session may add one more, for as long as a disk `is_short`.
@@ -78,7 +113,7 @@ mod tests {
 
     use bytes::{Bytes, BytesMut};
     use ferrymq_core::{
-        BindingDeclaration, ExchangeName, Message, Properties, QueueName, Refusal, RoutingKey, Session as _,
+        BindingDeclaration, DeliveryId, ExchangeName, Message, Properties, QueueName, Refusal, RoutingKey, Session as _,
     };
     use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
     use ferrymq_testkit::SimulatedDisk;
@@ -239,5 +274,37 @@ mod tests {
         additions.forget();
         pace_at(1).until_next(&additions, || true).await;
         assert_eq!(begun.elapsed().as_secs(), 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_that_gives_all_back_gets_one_message_a_second_until_it_settles_one_or_there_is_room() {
+        let (pace, begun) = (pace_at(1), Instant::now());
+        for _ in 0..AT_ONCE {
+            pace.until_next_get(|| true).await;
+            pace.note(Settlement::Requeue);
+        }
+        join_all((0..10).map(|_| pace.until_next_get(|| true))).await;
+        assert_eq!(begun.elapsed().as_secs(), 10);
+        pace.until_next_get(|| false).await;
+        pace.note(Settlement::Accept);
+        pace.until_next_get(|| true).await;
+        assert_eq!(begun.elapsed().as_secs(), 10);
+    }
+
+    #[tokio::test]
+    async fn on_a_full_disk_a_get_waits_for_what_its_session_gave_back() {
+        let (node, session) = on_a_full_disk().await;
+        let QueuePlace { shard, id: queue, .. } = queue_in_use(&node).await;
+        let delivery = DeliveryId { shard, queue, message: 1, returns: 0, reader: None };
+        (0..AT_ONCE).for_each(|_| session.settle(&[delivery], Settlement::Requeue));
+        let name = QueueName::new("q").unwrap();
+        let mut get = pin!(session.get(&name));
+        tokio::select! {
+            biased;
+            () = until(|| session.pace.getting.try_lock().is_err()) => {}
+            _ = &mut get => panic!("it did not wait"),
+        }
+        session.settle(&[delivery], Settlement::Accept);
+        assert_eq!(session.pace.returns.load(Ordering::Relaxed), 0);
     }
 }
