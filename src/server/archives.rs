@@ -3,16 +3,20 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use ferrymq_admin_api::{ArchiveConfiguration, ArchiveDestination};
 use ferrymq_archive::{Archive, Destination, DestinationError, Key, KeyError, Place, Secret};
 use ferrymq_broker::{ArchiveOpener, Archiving};
+use tokio::{task::spawn_blocking, time::sleep};
 
 /// The share of the disk that waits for the archive at most, where the configuration says nothing: one in so many bytes.
 const HELD_SHARE: u64 = 4;
 /// Where the disk cannot be asked.
 const HELD_BYTES: u64 = 1 << 30;
+/// How often it is looked at whether the disk has grown.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// An archive cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -104,6 +108,18 @@ pub(crate) fn archiving(configuration: &ArchiveConfiguration, cluster: &str, dis
     }
 }
 
+/// Tells `allow` again and again how many bytes may wait for the archive, as a volume grows while its broker runs. `disk_bytes`
+/// may block. Never returns.
+pub(crate) async fn follow_growth(disk_bytes: impl Fn() -> Option<u64> + Clone + Send + 'static, allow: impl Fn(u64)) {
+    loop {
+        sleep(LOOK_EVERY).await;
+        let looked = spawn_blocking(disk_bytes.clone());
+        if let Ok(Some(bytes)) = looked.await {
+            allow(bytes / HELD_SHARE);
+        }
+    }
+}
+
 /// A directory of secrets; there may be none.
 struct Secrets<'a>(Option<&'a Path>);
 
@@ -165,5 +181,17 @@ mod tests {
         let binary: &[u8] = b" \xff\x00 and more than sixteen bytes\n";
         assert!(gives(binary, binary));
         assert!(gives(b" more than sixteen bytes\n", b"more than sixteen bytes"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quarter_of_what_the_disk_has_now_may_wait_for_the_archive() {
+        let (size, sizes) = tokio::sync::watch::channel(4_u64 << 30);
+        let (allow, mut allowed) = tokio::sync::watch::channel(0_u64);
+        tokio::spawn(follow_growth(move || Some(*sizes.borrow()), move |bytes| allow.send(bytes).unwrap()));
+        for quarter in [1_u64 << 30, 2 << 30] {
+            size.send(4 * quarter).unwrap();
+            let told = tokio::time::timeout(LOOK_EVERY * 3, allowed.wait_for(|bytes| *bytes == quarter)).await;
+            assert!(matches!(told, Ok(Ok(_))), "{quarter}");
+        }
     }
 }

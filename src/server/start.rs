@@ -158,10 +158,11 @@ async fn open_and_listen(
         Some((side, name)) => Arc::new(SecureNetwork { side, name, complaints: complaints.clone() }),
         None => Arc::new(Tcp),
     };
-    let disk_bytes = disk::used(&configuration.data_directory).map(|disk| disk.capacity_bytes);
+    let data = configuration.data_directory.clone();
+    let disk_bytes = move || disk::used(&data).map(|disk| disk.capacity_bytes);
     let memory_high_water = memory::high_water(&configuration);
     let cluster = &configuration.cluster;
-    let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes));
+    let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes()));
     let restore_from = configuration.restore_from.as_ref().map(archives::opener);
     let watched = WatchedDisk::new(Arc::new(SystemDisk));
     let settings = Settings {
@@ -199,6 +200,16 @@ async fn open_and_listen(
     let directory = configuration.data_directory.clone();
     let port = Port { node: node.clone(), ordinal, directory: directory.clone(), certificates: certificates.clone() };
     tasks.spawn(ferrymq_management::serve(admin, admin_tls, port, admin_token, told_to(stopping.clone())));
+    if configuration.archive.as_ref().is_some_and(|archive| archive.most_held_bytes.is_none()) {
+        let (node, stops) = (node.clone(), told_to(stopping.clone()));
+        let follows = archives::follow_growth(disk_bytes, move |bytes| node.allow_held_bytes(bytes));
+        tasks.spawn(async move {
+            tokio::select! {
+                () = follows => {}
+                () = stops => {}
+            }
+        });
+    }
     let amqp = Arc::new(ferrymq_amqp::Settings {
         version: VERSION.to_owned(),
         cluster_name: configuration.cluster.clone(),

@@ -40,7 +40,7 @@ const LOGS_AT_A_TIME: usize = 2;
 pub(crate) struct Archiver {
     /// The cluster's name.
     cluster: String,
-    most_held_bytes: u64,
+    most_held_bytes: AtomicU64,
     pub(super) contact: Contact,
     places: Mutex<HashMap<u32, Place>>,
     /// Apart from the places, which a step writes back as it has them. Locked behind those where both are.
@@ -70,7 +70,7 @@ impl Archiver {
         let Archiving { archive, cluster, most_held_bytes, most_bytes_a_second } = settings;
         Self {
             cluster,
-            most_held_bytes,
+            most_held_bytes: AtomicU64::new(most_held_bytes),
             contact: Contact::new(archive, most_bytes_a_second),
             places: Mutex::default(),
             backlogs: Mutex::default(),
@@ -460,7 +460,12 @@ impl Archiver {
 
     /// So many bytes may be held.
     pub(crate) fn may_hold(&self, bytes: u64) -> bool {
-        bytes <= self.most_held_bytes
+        bytes <= self.most_held_bytes.load(Ordering::Relaxed)
+    }
+
+    /// So many bytes may be held from now on, where that is more than before.
+    pub(crate) fn allow_held(&self, bytes: u64) {
+        self.most_held_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 
     /// So many bytes are held.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use ferrymq_replication::{Group, Store};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::Inner;
+use super::{Inner, Node};
 use crate::{archiving::Archiver, catalogue::CatalogueMachine, shard::ShardState};
 
 /// How often it is looked at whether too much may wait.
@@ -122,6 +122,16 @@ impl Standstill {
         let since = self.0.take().filter(|(_, before)| *before == how_far).map_or(now, |(since, _)| since);
         self.0 = Some((since, how_far));
         now.duration_since(since) >= LONGEST_STANDSTILL
+    }
+}
+
+impl Node {
+    /// Raises [`Archiving::most_held_bytes`](crate::Archiving::most_held_bytes) to so many, as where the disk has grown. It is
+    /// never lowered: one odd answer of a disk would give the archive a gap.
+    pub fn allow_held_bytes(&self, bytes: u64) {
+        if let Some(archiver) = &self.inner().archiver {
+            archiver.allow_held(bytes);
+        }
     }
 }
 

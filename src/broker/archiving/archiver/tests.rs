@@ -69,3 +69,18 @@ async fn an_archive_keeps_when_it_began_whether_its_store_writes_over_or_refuses
         }
     }
 }
+
+/// One whose archive cannot be opened, and that may hold so many bytes.
+fn without_archive(most_held_bytes: u64) -> Archiver {
+    let archive = ArchiveOpener::new(|| Err("there is none".to_owned()));
+    Archiver::new(Archiving { archive, cluster: "orders".to_owned(), most_held_bytes, most_bytes_a_second: None })
+}
+
+#[test]
+fn more_may_be_held_once_that_is_allowed_and_never_less() {
+    let archiver = without_archive(100);
+    assert!(!archiver.may_hold(101));
+    archiver.allow_held(200);
+    archiver.allow_held(0);
+    assert!(archiver.may_hold(200) && !archiver.may_hold(201));
+}
