@@ -310,11 +310,11 @@ impl Destination {
     /// Lists a folder in turns: all of it, or what comes after a name.
     fn objects(&self, folder: Path, after: Option<Path>) -> Objects {
         let listed = folder.clone();
-        let all = self.turns.list(match (self.directory.clone(), after) {
-            (Some(directory), after) => directory.list(folder, after),
+        let all = match (self.directory.clone(), after) {
+            (Some(directory), after) => self.turns.list(directory.list(folder, after)),
             (None, Some(after)) => self.store.list_with_offset(Some(&folder), &after),
             (None, None) => self.store.list(Some(&folder)),
-        });
+        };
         Box::pin(all.try_filter(move |object| ready(may_be_of_archive(&listed, &object.location))))
     }
 

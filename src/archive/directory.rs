@@ -14,17 +14,17 @@ use std::{
 
 use futures::{
     TryStreamExt as _,
-    stream::{iter, once, try_unfold},
+    stream::{once, try_unfold},
 };
 use object_store::{ObjectMeta, Result, path::Path as Name};
 use rustix::fs::{AtFlags, Mode, OFlags, open, openat, unlinkat};
 use tokio::task::spawn_blocking;
 
-use crate::turns::Objects;
+use crate::turns::Parts;
 
 /// How many folders deep it may go in one whose objects are listed. The archive makes none there.
 const MOST_DEPTH: usize = 4;
-/// How many objects are listed by one call on a thread that may block.
+/// How many entries of folders are looked at by one call on a thread that may block.
 const LISTED_AT_A_TIME: usize = 1024;
 
 /// The root of a directory, which may itself have been named by a link.
@@ -44,13 +44,13 @@ impl Directory {
 
     /// The objects in a folder and below it, in no order; with `after`, those whose names come after that. The list ends with an
     /// error at whatever is neither a file nor a folder, or cannot be looked at; unless its name begins with a dot.
-    pub(crate) fn list(self, folder: Name, after: Option<Name>) -> Objects {
+    pub(crate) fn list(self, folder: Name, after: Option<Name>) -> Parts {
         let begin = async move {
             let top = spawn_blocking(move || self.entries_of(folder)).await?.map_err(failed)?;
             let parts = try_unfold(Walk { open: top.into_iter().collect(), after }, |walk| async move {
                 spawn_blocking(move || walk.next_part()).await?.map_err(failed)
             });
-            Ok::<_, object_store::Error>(parts.map_ok(|part| iter(part.into_iter().map(Ok))).try_flatten())
+            Ok::<_, object_store::Error>(parts)
         };
         Box::pin(once(begin).try_flatten())
     }
@@ -144,12 +144,14 @@ struct Walk {
 }
 
 impl Walk {
-    /// Some more objects, and what is left; none at the end.
+    /// The objects among some more entries, which may be none of them, and what is left; none at the end.
     fn next_part(mut self) -> io::Result<Option<(Vec<ObjectMeta>, Self)>> {
+        if self.open.is_empty() {
+            return Ok(None);
+        }
         let mut part = Vec::new();
-        while part.len() < LISTED_AT_A_TIME
-            && let Some((folder, entries)) = self.open.last_mut()
-        {
+        for _ in 0..LISTED_AT_A_TIME {
+            let Some((folder, entries)) = self.open.last_mut() else { break };
             let Some(entry) = entries.next().transpose()? else {
                 self.open.pop();
                 continue;
@@ -170,7 +172,7 @@ impl Walk {
                 part.push(ObjectMeta { location, last_modified, size: found.len(), e_tag: None, version: None });
             }
         }
-        Ok((!part.is_empty()).then_some((part, self)))
+        Ok(Some((part, self)))
     }
 
     fn enter(&mut self, folder: Name, path: &Path) -> io::Result<()> {
@@ -304,6 +306,10 @@ mod tests {
         assert_eq!(sorted(destination.list_after("a", "a/0006").unwrap()).await, names[7..]);
         assert!(sorted(destination.list("none").unwrap()).await.is_empty());
         assert_eq!(destination.folders("").await.unwrap(), ["a"]);
+        // A list gets on also while it passes over what is not wanted.
+        let parts = Directory::at(root.path()).unwrap().list(Name::from("a"), Some(Name::from("a/z")));
+        let parts: Vec<Vec<ObjectMeta>> = parts.try_collect().await.unwrap();
+        assert!(parts.len() > 1 && parts.iter().all(Vec::is_empty), "{parts:?}");
     }
 
     #[tokio::test]
