@@ -281,7 +281,7 @@ where
 }
 
 /// It may be taken a moment later.
-pub(super) fn is_passing(error: &ArchiveError) -> bool {
+pub(crate) fn is_passing(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Destination(error) if error.trouble == Trouble::Failed)
 }
 

@@ -64,7 +64,7 @@ use tokio::{sync::Mutex, time::timeout};
 
 pub(crate) use archiver::Archiver;
 pub(crate) use astray::Astray;
-pub(crate) use base::digest;
+pub(crate) use base::{digest, is_passing};
 pub use figures::{ArchiveFigures, BackupState, BackupView, LAG_BOUNDS};
 pub(crate) use job::{BackupStep, Jobs, ShardBackup};
 pub(crate) use prune::prune;

@@ -129,6 +129,9 @@ impl Inner {
                 let Some(now) = self.time() else { continue };
                 let cluster_id = self.identity().membership.map(|membership| membership.cluster_id).unwrap_or_default();
                 begun = archiver.begin(&cluster_id, now).await;
+                if begun {
+                    self.take_up_prune(&archiver).await;
+                }
                 continue;
             }
             let led: Vec<Held> = self.held().into_iter().filter(Held::is_led).collect();

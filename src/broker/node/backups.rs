@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, held::Held};
 use crate::{
-    archiving::{Archiver, BackupState, BackupStep, BackupView, Jobs, ShardBackup, prune, read_patiently},
+    archiving::{Archiver, BackupState, BackupStep, BackupView, Jobs, ShardBackup, read_patiently},
     catalogue::CATALOGUE_GROUP,
     link::{Call, Reply, decode, encode},
 };
@@ -175,19 +175,7 @@ impl Inner {
         }
         archive.remove_backup(name).await.map_err(|error| error.to_string())?;
         self.backups().remove(name);
-        // While nobody knows the time, nothing is old.
-        let now = self.time().unwrap_or(0);
-        let pruner = archiver.clone();
-        let pruning = async move {
-            // Its turn may come hours later, when there are other credentials.
-            let archive = pruner.archive().await.unwrap_or(archive);
-            if let Err(error) = prune(&archive, &pruner.needs, now).await {
-                tracing::warn!(error = &error as &dyn std::error::Error, "what no backup needs was not removed");
-            }
-        };
-        if let Some(pruning) = archiver.prunes.in_turn(pruning) {
-            self.spawn(pruning);
-        }
+        self.begin_prune(&archiver, archive);
         Ok(())
     }
 

@@ -47,6 +47,7 @@
 //! | `archive.rs` | what this node archives |
 //! | `held.rs` | what stays on the disk because it is not archived yet, and its bound |
 //! | `backups.rs` | backups of the cluster |
+//! | `pruning.rs` | how what no backup needs goes from the archive, also after a failure or a stop |
 //! | `restore.rs` | a shard of a new cluster, made of what an archive has |
 //! | `search.rs` | the search in an archive for what a new cluster begins with |
 //! | `users.rs` | who logs in, and the sessions of users that go |
@@ -96,6 +97,7 @@ mod phase;
 mod placement;
 mod ports;
 mod proposing;
+mod pruning;
 mod publishing;
 mod purging;
 mod reach;
