@@ -53,7 +53,7 @@ pub(crate) struct Archiver {
     gaps: Semaphore,
     /// The turn of who renews one: the log of a shard with a gap does not wait for that.
     renewals: Semaphore,
-    /// Changes as long as a base gets on, of whichever shard, or a backlog that a backup waits for.
+    /// Changes as long as a base gets on, of whichever shard, or what a backup waits for: a backlog, a digest, a leader that applies.
     progress: AtomicU64,
     /// Held by who makes a backup; by nobody else while it is looked at what the backups need, and the rest goes.
     pub(crate) needs: RwLock<()>,
@@ -127,7 +127,7 @@ impl Archiver {
         locked(&self.places)
     }
 
-    /// A base got on, or a backlog that a backup waits for.
+    /// A base got on, or what a backup waits for.
     pub(super) fn gets_on(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }

@@ -19,6 +19,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
 /// How long a turn is kept for a group whose majority does not answer, while nothing of its base is written yet.
 const TURN_KEPT: Duration = Duration::from_secs(5);
+/// How often it is looked at whether a group applies anything, while that is waited for.
+pub(super) const LOOK_EVERY: Duration = Duration::from_secs(30);
 
 /// Where the log goes on behind a base.
 #[derive(Default)]
@@ -108,7 +110,7 @@ async fn write_parts<M: Machine>(
     }
     // What is given free from now on was read. The machine may be further than the group tells, but not than what is committed.
     // A backup ends with what the group tells, and must not end before this.
-    let complete_from = catch_up(group, leading).await?;
+    let complete_from = catch_up(group, leading, || progress(bytes)).await?;
     let complete_at = group.time();
     let (mut at, mut state_parts, mut digest) = (0, 0, StateDigest::default());
     loop {
@@ -166,7 +168,7 @@ pub(super) async fn stand_in<M: Machine>(
 ) -> Result<Base, ArchivingError> {
     let archive = contact.archive().await?;
     // Who leads has committed an entry of its own term, so the last one is of that.
-    let index = catch_up(group, term).await?;
+    let index = catch_up(group, term, || ()).await?;
     let last_command = last_command(group, index).await?;
     let stand_in = Base { last_command, ..Base::stand_in(group.id(), (term, index), gap, group.time()) };
     // It is tried once, and right after this: a later leader may have the log, and would know nothing of one that comes late.
@@ -210,9 +212,14 @@ async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingEr
 }
 
 /// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
-pub(super) async fn catch_up<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
+/// Where that takes long, `gets_on` is told as long as something is applied.
+pub(super) async fn catch_up<M: Machine>(
+    group: &Group<M>,
+    term: u64,
+    gets_on: impl Fn(),
+) -> Result<u64, ArchivingError> {
     let index = in_time(group.id(), committed_now(group, term)).await?;
-    while_it_applies(group, term, index).await
+    while_it_applies(group, term, index, gets_on).await
 }
 
 /// As [`until_applied`], unless nothing at all is applied for [`PATIENCE`]: others wait for the turn of who waits here.
@@ -220,13 +227,17 @@ pub(super) async fn while_it_applies<M: Machine>(
     group: &Group<M>,
     term: u64,
     index: u64,
+    gets_on: impl Fn(),
 ) -> Result<u64, ArchivingError> {
+    let (mut seen, mut seen_at) = (group.applied(), Instant::now());
     loop {
-        let before = group.applied();
-        if let Ok(applied) = timeout(PATIENCE, until_applied(group, term, index)).await {
+        if let Ok(applied) = timeout(LOOK_EVERY, until_applied(group, term, index)).await {
             return applied;
         }
-        if group.applied() <= before {
+        if group.applied() > seen {
+            (seen, seen_at) = (group.applied(), Instant::now());
+            gets_on();
+        } else if seen_at.elapsed() >= PATIENCE {
             tracing::warn!(shard = group.id(), "a base, or a step of a backup, is given up: nothing is applied");
             return Err(ArchivingError::NotApplied(group.id()));
         }
@@ -285,8 +296,9 @@ pub(crate) fn is_passing(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Destination(error) if error.trouble == Trouble::Failed)
 }
 
-/// The index of the last entry in the state that a group has now, or a little later, and the digest of that state.
-pub(crate) async fn digest<M: Machine>(group: &Group<M>) -> std::io::Result<(u64, String)> {
+/// The index of the last entry in the state that a group has now, or a little later, and the digest of that state. Tells
+/// `gets_on` of each part of it.
+pub(crate) async fn digest<M: Machine>(group: &Group<M>, gets_on: impl Fn()) -> std::io::Result<(u64, String)> {
     let mut state = group.base().await?;
     let mut digest = StateDigest::default();
     loop {
@@ -295,5 +307,6 @@ pub(crate) async fn digest<M: Machine>(group: &Group<M>) -> std::io::Result<(u64
             return Ok((state.last().1, digest.finish()));
         }
         digest.update(&part);
+        gets_on();
     }
 }

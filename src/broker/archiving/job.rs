@@ -14,7 +14,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::{Archiver, ArchivingError, cut::cut_now};
+use super::{Archiver, ArchivingError};
 use crate::catalogue::CATALOGUE_GROUP;
 
 /// Jobs that are remembered.
@@ -152,7 +152,7 @@ impl Jobs {
                 }
                 BackupStep::Cut => {
                     let Some(_turn) = turn_of(&job, &cuts).await else { return };
-                    cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
+                    archiver.cut_now(&group).await.map(|(upto, digest)| ShardBackup::Cut { upto, digest })
                 }
                 BackupStep::End { base } => match archiver.end_for_backup(&group, &base).await {
                     Err(ArchivingError::Broken(_)) => Ok(ShardBackup::Broken),

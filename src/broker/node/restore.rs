@@ -225,7 +225,7 @@ impl Inner {
         let is_past_cut = cut.is_some_and(|cut| group.refilled_to().saturating_sub(1) > cut);
         // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
         if let Some(then) = whole.digest.filter(|_| group.refilled_to() > 0 && !is_past_cut) {
-            let (shard, (index, now)) = (group.id(), digest(group).await?);
+            let (shard, (index, now)) = (group.id(), digest(group, || ()).await?);
             if StateDigest::differ(&then, &now) {
                 leave_out(RestoreError::Different { shard, index, now, then })?;
                 // Nothing is taken behind a state that differs: the next attempt could not tell that any more.

@@ -73,17 +73,32 @@ async fn a_base_keeps_its_turn_for_as_long_as_its_shard_applies_something() {
     let directory = TempDir::new().unwrap();
     let group = group_from_50(&directory).await;
     let (_, term) = led(&group);
-    let mut waits = pin!(base::while_it_applies(&group, term, 1000));
+    let told = std::cell::Cell::new(0_u32);
+    let mut waits = pin!(base::while_it_applies(&group, term, 1000, || told.set(told.get() + 1)));
     tokio::select! {
         biased;
         waited = &mut waits => panic!("{waited:?}"),
         _ = have_applied(&group, Bytes::from_static(b"word")) => {}
     }
     tokio::time::pause();
-    timeout(base::PATIENCE * 3 / 2, &mut waits).await.unwrap_err();
+    timeout(base::LOOK_EVERY * 2, &mut waits).await.unwrap_err();
+    assert_eq!(told.get(), 1, "a backup hears of it long before it is given up");
+    timeout(base::PATIENCE - base::LOOK_EVERY * 2, &mut waits).await.unwrap_err();
     let waited = timeout(base::PATIENCE, waits).await;
     tokio::time::resume();
     assert!(matches!(waited, Ok(Err(ArchivingError::NotApplied(7)))), "{waited:?}");
+    assert_eq!(told.get(), 1, "to stand still is no progress");
+    group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_gets_on_while_the_digest_of_a_cut_is_made() {
+    let directory = TempDir::new().unwrap();
+    let group = group_from_50(&directory).await;
+    let (_, archiver) = archive_in(&directory);
+    have_applied(&group, Bytes::from_static(b"word")).await;
+    archiver.cut_now(&group).await.unwrap();
+    assert!(archiver.progress() > 0);
     group.stop().await;
 }
 
