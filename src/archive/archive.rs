@@ -120,10 +120,23 @@ impl Archive {
     /// [`ArchiveError`]; an object there whose name is not one of a part is [`Problem::Foreign`], as it may be one that was
     /// renamed; but for what no list of a [`Destination`] has.
     pub async fn log_from(&self, group: u32, index: u64) -> Result<Vec<u64>, ArchiveError> {
-        let mut firsts = Vec::new();
-        self.list_log(group, index, |first| firsts.push(first)).await?;
+        Ok(self.log_and_bytes_from(group, index).await?.0)
+    }
+
+    /// As [`Archive::log_from`], and how many bytes these parts take as they lie there, compressed.
+    ///
+    /// # Errors
+    ///
+    /// As of [`Archive::log_from`].
+    pub async fn log_and_bytes_from(&self, group: u32, index: u64) -> Result<(Vec<u64>, u64), ArchiveError> {
+        let (mut firsts, mut all) = (Vec::new(), 0_u64);
+        let take = |first: u64, bytes: u64| {
+            firsts.push(first);
+            all = all.saturating_add(bytes);
+        };
+        self.list_log(group, index, take).await?;
         firsts.sort_unstable();
-        Ok(firsts)
+        Ok((firsts, all))
     }
 
     /// The first indexes of the oldest parts of a shard's log that begin within these, in order. No more than `most` are given,
@@ -134,7 +147,7 @@ impl Archive {
     /// As of [`Archive::log_from`].
     pub async fn oldest_log(&self, group: u32, within: Range<u64>, most: usize) -> Result<Vec<u64>, ArchiveError> {
         let mut oldest = BinaryHeap::new();
-        let keep = |first: u64| {
+        let keep = |first: u64, _: u64| {
             if within.contains(&first) {
                 oldest.push(first);
             }
@@ -146,19 +159,17 @@ impl Archive {
         Ok(oldest.into_sorted_vec())
     }
 
-    /// Gives `take` the first index of each part that begins with this index or behind it, in no order.
-    async fn list_log(&self, group: u32, index: u64, mut take: impl FnMut(u64)) -> Result<(), ArchiveError> {
+    /// Gives `take` the first index and the bytes of each part that begins with this index or behind it, in no order.
+    async fn list_log(&self, group: u32, index: u64, mut take: impl FnMut(u64, u64)) -> Result<(), ArchiveError> {
         let folder = self.folder_of_log(group);
         let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));
-        let mut names = pin!(match &after {
-            Some(after) => self.destination.list_after(&folder, after)?.left_stream(),
-            None => self.destination.list(&folder)?.right_stream(),
-        });
+        let mut objects = pin!(self.destination.objects_in(&folder, after.as_deref())?);
         // Each name goes as soon as it is read: a shard in which something happens every second has millions in a month.
-        while let Some(name) = names.next().await {
-            let name = name?;
+        while let Some(object) = objects.next().await {
+            let object = object?;
+            let (name, bytes) = (String::from(object.location), object.size);
             let number = name.strip_prefix(&folder).and_then(|rest| rest.strip_prefix('/')?.parse::<u64>().ok());
-            take(number.ok_or(ObjectError { name, problem: Problem::Foreign })?);
+            take(number.ok_or(ObjectError { name, problem: Problem::Foreign })?, bytes);
         }
         Ok(())
     }

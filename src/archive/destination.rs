@@ -228,15 +228,16 @@ impl Destination {
         self.within(&action, delete).await?.map_err(|error| self.error(action, &error))
     }
 
-    /// The names of the objects in a folder that come after this one, in no order.
-    pub(crate) fn list_after(
+    /// The objects in a folder, in no order; with `after`, those whose names come after that.
+    pub(crate) fn objects_in(
         &self,
         folder: &str,
-        after: &str,
-    ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
+        after: Option<&str>,
+    ) -> Result<impl Stream<Item = Result<ObjectMeta, DestinationError>> + use<'_>, DestinationError> {
         let action = format!("list {folder}");
-        let (folder, after) = (self.path(&action, folder)?, self.path(&action, after)?);
-        Ok(self.names(action, self.objects(folder, Some(after))))
+        let folder = self.path(&action, folder)?;
+        let after = after.map(|after| self.path(&action, after)).transpose()?;
+        Ok(self.objects(folder, after).map_err(move |error| self.error(action.clone(), &error)))
     }
 
     /// The names of the objects in a folder, in no order.
@@ -244,20 +245,7 @@ impl Destination {
         &self,
         folder: &str,
     ) -> Result<impl Stream<Item = Result<String, DestinationError>>, DestinationError> {
-        let action = format!("list {folder}");
-        let folder = self.path(&action, folder)?;
-        Ok(self.names(action, self.objects(folder, None)))
-    }
-
-    fn names<'a>(
-        &'a self,
-        action: String,
-        found: impl Stream<Item = object_store::Result<ObjectMeta>> + 'a,
-    ) -> impl Stream<Item = Result<String, DestinationError>> + 'a {
-        found.map(move |object| match object {
-            Ok(object) => Ok(object.location.into()),
-            Err(error) => Err(self.error(action.clone(), &error)),
-        })
+        Ok(self.objects_in(folder, None)?.map_ok(|object| String::from(object.location)))
     }
 
     /// The folders in a folder, in no order.

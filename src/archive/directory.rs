@@ -250,7 +250,7 @@ mod tests {
         let destination = destination_in(root.path());
         let errors = [
             destination.list("a").unwrap().try_collect::<Vec<_>>().await.unwrap_err(),
-            destination.list_after("a/link", "a/link/0").unwrap().try_collect::<Vec<_>>().await.unwrap_err(),
+            destination.objects_in("a/link", Some("a/link/0")).unwrap().try_collect::<Vec<_>>().await.unwrap_err(),
             destination.last_written("a/link").await.unwrap_err(),
             destination.folders("a/link").await.unwrap_err(),
             destination.get("a/link/data").await.unwrap_err(),
@@ -303,7 +303,8 @@ mod tests {
         }
         let destination = destination_in(root.path());
         assert_eq!(sorted(destination.list("a").unwrap()).await, names);
-        assert_eq!(sorted(destination.list_after("a", "a/0006").unwrap()).await, names[7..]);
+        let later = destination.objects_in("a", Some("a/0006")).unwrap();
+        assert_eq!(sorted(later.map_ok(|object| String::from(object.location))).await, names[7..]);
         assert!(sorted(destination.list("none").unwrap()).await.is_empty());
         assert_eq!(destination.folders("").await.unwrap(), ["a"]);
         // A list gets on also while it passes over what is not wanted.

@@ -119,7 +119,9 @@ impl Place {
             last_base = Some(base);
             break;
         }
-        let mut parts = archive.log_from(id, place.next).await?;
+        let (mut parts, bytes) = archive.log_and_bytes_from(id, place.next).await?;
+        // Or no base would ever be due where leaders change often. It is too little by what compression has saved.
+        place.has_archived(bytes);
         // That of a backup which began before anything was archived. Where the log before it is gone, the archive begins with it.
         if let Some(base) = last_base.as_ref().filter(|_| place.next == 0 && parts.is_empty())
             && (group.held_from() > 0 || group.committed(0, 1).await?.first > 0)

@@ -128,3 +128,27 @@ async fn a_part_of_a_base_that_is_tried_again_is_told_of_and_pauses_no_log() {
         assert_eq!(contact.failing().is_some(), is_told);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_counts_the_log_that_others_have_archived_since_the_last_base() {
+    let directory = TempDir::new().unwrap();
+    let (group, archive, archiver, _) = with_a_base(&directory).await;
+    archiver.step(&group).await;
+    for _ in 0..2 {
+        have_applied(&group, Bytes::from_static(b"word")).await;
+        // It has waited for more long enough.
+        archiver.places().get_mut(&7).unwrap().waits_since = Some(tokio::time::Instant::now() - Duration::from_secs(2));
+        archiver.step(&group).await;
+    }
+    let parts = archive.log_from(7, 0).await.unwrap();
+    assert_eq!(parts.len(), 2);
+    // Only the last part is read.
+    let first = directory.path().join("archive").join(archive.name_of_log(7, parts[0]));
+    for (bytes, is_due) in [(1 << 20, false), (1 << 30, true)] {
+        File::options().write(true).open(&first).unwrap().set_len(bytes).unwrap();
+        archiver.keep_only(&[]);
+        archiver.step(&group).await;
+        assert_eq!(archiver.wants_base(7), is_due, "{:?}", archiver.figures().failing);
+    }
+    group.stop().await;
+}
