@@ -19,7 +19,7 @@ use tokio::{
 use super::{
     Archiving, ArchivingError,
     astray::{Astray, AstrayShards},
-    backlog::Backlog,
+    backlog::Backlogs,
     base,
     contact::Contact,
     figures::{ArchiveFigures, LAG_BOUNDS},
@@ -44,7 +44,7 @@ pub(crate) struct Archiver {
     pub(super) contact: Contact,
     places: Mutex<HashMap<u32, Place>>,
     /// Apart from the places, which a step writes back as it has them. Locked behind those where both are.
-    backlogs: Mutex<HashMap<u32, Backlog>>,
+    backlogs: Mutex<Backlogs>,
     /// When each group's log had a turn last that no pause took from it.
     served_at: Mutex<HashMap<u32, Instant>>,
     /// Turns of those who archive a log.
@@ -105,7 +105,7 @@ impl Archiver {
         let backlogs = locked(&self.backlogs);
         // All of a group waits as long as it is not known where its archive ends.
         let next = |group: &u32| places.get(group).map_or(0, |place| place.next);
-        let seen = backlogs.iter().filter_map(|(group, backlog)| backlog.since(next(group)));
+        let seen = backlogs.all_led().filter_map(|(group, backlog)| backlog.since(next(group)));
         // What cannot be restored for want of a base does not count as archived.
         let owed = places.values().filter_map(Place::owed).map(|owed| owed.since);
         seen.chain(places.values().filter_map(|place| place.waits_since)).chain(owed).min()
@@ -115,7 +115,12 @@ impl Archiver {
     /// wait long for its turn.
     pub(crate) fn note_applied(&self, group: u32, applied: u64, now: Instant) {
         let next = self.places().get(&group).map_or(0, |place| place.next);
-        locked(&self.backlogs).entry(group).or_default().note(applied, next, now);
+        locked(&self.backlogs).of_led(group).note(applied, next, now);
+    }
+
+    /// All groups that others lead: each with the entry up to which it is applied here now, and the one from which it is held.
+    pub(crate) fn note_followed(&self, groups: &[(u32, u64, u64)], now: Instant) {
+        locked(&self.backlogs).follow(groups, now);
     }
 
     /// What changes whenever something was archived.
@@ -234,7 +239,7 @@ impl Archiver {
     /// Groups that this node leads no more are as far as their leaders say.
     pub(crate) fn keep_only(&self, led: &[u32]) {
         self.places().retain(|group, _| led.contains(group));
-        locked(&self.backlogs).retain(|group, _| led.contains(group));
+        locked(&self.backlogs).lead_only(led);
         locked(&self.served_at).retain(|group, _| led.contains(group));
         self.astray.keep_only(led);
     }

@@ -1,6 +1,9 @@
 //! Since when the entries of a group wait to be archived.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -9,7 +12,43 @@ const APART: Duration = Duration::from_secs(1);
 /// Marks are at least this part of the oldest one's age apart: a backlog of a year has fewer than a thousand.
 const PARTS_OF_AGE: u32 = 64;
 
-/// When this leader saw how far a group was applied. The times in the entries are not asked: they are by other clocks, and
+/// The backlogs of the groups that a node has a replica of.
+#[derive(Debug, Default)]
+pub(super) struct Backlogs {
+    led: HashMap<u32, Backlog>,
+    /// These count once it leads them: what waits is no younger for an election.
+    followed: HashMap<u32, Backlog>,
+}
+
+impl Backlogs {
+    /// That of a group which this node leads.
+    pub(super) fn of_led(&mut self, group: u32) -> &mut Backlog {
+        let followed = self.followed.remove(&group);
+        self.led.entry(group).or_insert_with(|| followed.unwrap_or_default())
+    }
+
+    /// Those of all groups that it leads.
+    pub(super) fn all_led(&self) -> impl Iterator<Item = (&u32, &Backlog)> {
+        self.led.iter()
+    }
+
+    /// It leads no others than these.
+    pub(super) fn lead_only(&mut self, led: &[u32]) {
+        self.followed.extend(self.led.extract_if(|group, _| !led.contains(group)));
+    }
+
+    /// It follows in these groups and no others: each with the entry up to which it is applied now, and the first one that is not
+    /// known to be archived.
+    pub(super) fn follow(&mut self, groups: &[(u32, u64, u64)], now: Instant) {
+        self.followed.retain(|group, _| groups.iter().any(|(id, ..)| id == group));
+        // A replica that has nothing yet says 0.
+        for (group, applied, next) in groups.iter().filter(|(_, applied, _)| *applied > 0) {
+            self.followed.entry(*group).or_default().note(*applied, *next, now);
+        }
+    }
+}
+
+/// When this node saw how far a group was applied. The times in the entries are not asked: they are by other clocks, and
 /// old where the entries were restored, or were there before the archive.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {

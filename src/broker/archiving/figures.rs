@@ -19,7 +19,8 @@ pub struct ArchiveFigures {
     /// All that the shards which this node leads confirmed before this time is archived, in milliseconds since 1970; none
     /// before that is known.
     pub archived_until: Option<u64>,
-    /// How long the oldest entry waits that is not archived, of the shards that this node leads; at most as long as it leads.
+    /// How long the oldest entry waits that is not archived, of the shards that this node leads; at most as long as this node
+    /// has seen it wait, also as a mirror.
     pub lag: Duration,
     /// Bytes of the log that are kept on the disk because they are not archived.
     pub held_bytes: u64,

@@ -134,12 +134,15 @@ impl Inner {
                 }
                 continue;
             }
-            let led: Vec<Held> = self.held().into_iter().filter(Held::is_led).collect();
+            let (led, followed): (Vec<Held>, Vec<Held>) = self.held().into_iter().partition(Held::is_led);
             let ids: Vec<u32> = led.iter().map(Held::id).collect();
             archiver.keep_only(&ids);
             for held in &led {
                 archiver.note_applied(held.id(), held.applied(), Instant::now());
             }
+            let followed: Vec<_> =
+                followed.into_iter().map(|held| (held.id(), held.applied(), held.held_from())).collect();
+            archiver.note_followed(&followed, Instant::now());
             steps.archive(&led, &archiver).await;
             archiver.looked_at(&ids);
             // What is under way tells by itself, and better: an archive that is full can be read.

@@ -1,10 +1,13 @@
 //! How archiving begins.
 
+use std::time::Duration;
+
 use ferrymq_archive::{Archive, Destination, Place, Secret};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpListener,
+    time::{Instant, advance},
 };
 
 use crate::archiving::{ArchiveOpener, Archiver, Archiving, fixture::archive_in};
@@ -83,4 +86,21 @@ fn more_may_be_held_once_that_is_allowed_and_never_less() {
     archiver.allow_held(200);
     archiver.allow_held(0);
     assert!(archiver.may_hold(200) && !archiver.may_hold(201));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_waits_is_no_younger_for_an_election() {
+    let (archiver, waited) = (without_archive(0), Duration::from_secs(90));
+    archiver.note_followed(&[(7, 20, 11), (8, 20, 11)], Instant::now());
+    advance(waited).await;
+    // The leader of shard 8 has caught up.
+    archiver.note_followed(&[(7, 20, 11), (8, 20, 21)], Instant::now());
+    archiver.note_applied(8, 21, Instant::now());
+    assert_eq!(archiver.figures().lag, Duration::ZERO, "shard 7 is for its leader to tell of");
+    archiver.note_applied(7, 21, Instant::now());
+    assert_eq!(archiver.figures().lag, waited);
+    archiver.keep_only(&[8]);
+    assert_eq!(archiver.figures().lag, Duration::ZERO);
+    archiver.note_applied(7, 22, Instant::now());
+    assert_eq!(archiver.figures().lag, waited, "it leads again");
 }
