@@ -10,6 +10,7 @@
 //! | `declared.rs` | the memory that exchanges, queues and bindings take |
 //! | `placement.rs` | which nodes hold which shards, and lead them |
 //! | `pools.rs` | each node's share of the shards with one number of mirrors |
+//! | `zones.rs` | how many mirrors of a shard one zone may have, and who votes in the catalogue |
 //! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
 //! | `unused.rs` | shards without queues that go, so that a node can be emptied |
 //! | `topics.rs` | the effect of declaring and removing a topic |
@@ -49,6 +50,7 @@ mod topics;
 mod unchanged;
 mod unused;
 mod users;
+mod zones;
 
 pub(crate) use changes::Subject;
 pub(crate) use command::{Answer, Command, Denied};
@@ -69,6 +71,7 @@ pub(crate) use state::{Catalogue, Routed};
 pub(crate) use topics::MOST_OF_A_TOPIC;
 pub(crate) use unused::LEVEL_OF_REMOVAL;
 pub(crate) use users::{PermissionRecord, Standing, UserSpec};
+pub(crate) use zones::LEVEL_OF_MAJORITIES;
 
 /// The catalogue's own group.
 pub(crate) const CATALOGUE_GROUP: u32 = 0;

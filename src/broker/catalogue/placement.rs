@@ -10,6 +10,7 @@ use super::{
     command::{Answer, Denied},
     pools::LEVEL_OF_POOLS,
     records::{NodeRecord, ShardRecord},
+    zones::LEVEL_OF_MAJORITIES,
 };
 
 /// The level from which on shards go into as many zones as there are whenever the nodes change, and not only with a node's zone.
@@ -76,12 +77,12 @@ impl Catalogue {
             }
         }
         for id in &nodes {
-            if chosen.len() < mirrors && !chosen.contains(id) {
+            if !chosen.contains(id) {
                 chosen.push(*id);
             }
         }
-        let preferred = chosen.first().copied()?;
-        Some((chosen.into_iter().collect(), preferred))
+        let preferred = chosen.first().copied().filter(|_| mirrors > 0)?;
+        Some((self.first_of(&chosen, mirrors), preferred))
     }
 
     /// The nodes that may begin a shard: none once it has had a leader. Those that it was made with, or who has their places
@@ -228,12 +229,12 @@ impl Catalogue {
         nodes.map(|(id, _)| *id)
     }
 
-    fn zone(&self, node: u64) -> Option<&str> {
+    pub(super) fn zone(&self, node: u64) -> Option<&str> {
         self.records.nodes.get(&node).and_then(|node| node.zone.as_deref())
     }
 
     /// In how many zones these nodes are; one without a zone is in one of its own.
-    fn zones(&self, nodes: &BTreeSet<u64>) -> usize {
+    pub(super) fn zones(&self, nodes: &BTreeSet<u64>) -> usize {
         let named: BTreeSet<&str> = nodes.iter().filter_map(|node| self.zone(*node)).collect();
         named.len() + nodes.iter().filter(|node| self.zone(**node).is_none()).count()
     }
@@ -266,15 +267,15 @@ impl Catalogue {
         others.copied().chain([to]).collect()
     }
 
-    /// Where a shard's replica on `from` would best go, but for some nodes: over as many zones as there are, and to who has the
+    /// Where a shard's replica on `from` would best go, but for some nodes: where the shard is safest, and to who has the
     /// least: from [`LEVEL_OF_POOLS`] on of its pool, and then of all.
     pub(super) fn replacement(&self, shard: u32, from: u64, but: &BTreeSet<u64>) -> Option<u64> {
         let shard = self.records.shards.get(&shard)?;
         let free = self.loads().into_iter().filter(|(node, _)| !shard.placed_on.contains(node) && !but.contains(node));
+        let safety = self.safety_of(shard);
         let best = free.min_by_key(|(node, load)| {
-            let zones = self.zones(&Self::moved(shard, from, *node));
             let of_pool = (self.level >= LEVEL_OF_POOLS).then(|| self.load_in(shard.mirrors, *node));
-            (std::cmp::Reverse(zones), of_pool, *load, *node)
+            (std::cmp::Reverse(safety(&Self::moved(shard, from, *node))), of_pool, *load, *node)
         });
         best.map(|(node, _)| node)
     }
@@ -298,8 +299,8 @@ impl Catalogue {
         }
     }
 
-    /// Moves replicas and leaders until every node has about as many as every other. No shard is spread over fewer zones by
-    /// that; from [`LEVEL_OF_SPREADING`] on, each is in as many as there are.
+    /// Moves replicas and leaders until every node has about as many as every other. No shard is less safe by that; from
+    /// [`LEVEL_OF_SPREADING`] on each is in as many zones as there are, and from [`LEVEL_OF_MAJORITIES`] on none has too many in one.
     pub(super) fn rebalance(&mut self) {
         if self.is_to_spread() {
             self.spread_over_zones();
@@ -324,10 +325,11 @@ impl Catalogue {
     }
 
     fn is_to_spread(&self) -> bool {
-        self.level >= LEVEL_OF_SPREADING && self.could_be_spread()
+        (self.level >= LEVEL_OF_SPREADING && self.could_be_spread())
+            || (self.level >= LEVEL_OF_MAJORITIES && self.has_a_crowded_shard())
     }
 
-    /// Rebalances only where that puts shards into more zones.
+    /// Rebalances only where that makes shards safer.
     pub(super) fn keep_spread(&mut self) {
         if self.is_to_spread() {
             self.rebalance();
@@ -335,19 +337,20 @@ impl Catalogue {
     }
 
     fn spread_over_zones(&mut self) {
-        // Each step puts a shard into more zones, so there is an end.
+        // Each step puts a shard into more zones, or into as many with a mirror less too many, and changes no other: there is an end.
         while let Some((shard, from, to)) = self.replica_to_spread() {
             self.move_replica(shard, from, to);
         }
     }
 
-    /// A replica with which its shard would be in more zones, were it elsewhere.
+    /// A replica with which its shard would be safer, were it elsewhere.
     fn replica_to_spread(&self) -> Option<(u32, u64, u64)> {
         self.records.shards.iter().find_map(|(id, shard)| {
-            let zones = self.zones(&shard.placed_on);
+            let safety = self.safety_of(shard);
+            let now = safety(&shard.placed_on);
             shard.placed_on.iter().find_map(|from| {
                 let to = self.replacement(*id, *from, &BTreeSet::new())?;
-                (self.zones(&Self::moved(shard, *from, to)) > zones).then_some((*id, *from, to))
+                (safety(&Self::moved(shard, *from, to)) > now).then_some((*id, *from, to))
             })
         })
     }
@@ -359,18 +362,19 @@ impl Catalogue {
         uneven(&self.loads()).into_iter().find_map(|(from, to)| self.replica_that_fits(from, to, |_| true))
     }
 
-    /// A replica of one of the shards that are `wanted`, which can go from one node to the other and be in no fewer zones.
+    /// A replica of one of the shards that are `wanted`, which can go from one node to the other and leave it no less safe.
     pub(super) fn replica_that_fits(
         &self,
         from: u64,
         to: u64,
         wanted: impl Fn(&ShardRecord) -> bool,
     ) -> Option<(u32, u64, u64)> {
+        let stays_safe = |shard: &ShardRecord| {
+            let safety = self.safety_of(shard);
+            safety(&Self::moved(shard, from, to)) >= safety(&shard.placed_on)
+        };
         let fits = |shard: &ShardRecord| {
-            shard.placed_on.contains(&from)
-                && !shard.placed_on.contains(&to)
-                && wanted(shard)
-                && self.zones(&Self::moved(shard, from, to)) >= self.zones(&shard.placed_on)
+            shard.placed_on.contains(&from) && !shard.placed_on.contains(&to) && wanted(shard) && stays_safe(shard)
         };
         let shard = self.records.shards.iter().find(|(_, shard)| fits(shard))?;
         Some((*shard.0, from, to))

@@ -231,15 +231,22 @@ impl Inner {
                 catalogue
                     .is_formed()
                     .then(|| (records.cluster_id.clone(), records.nodes.clone(), records.shards.clone(), queues))
-                    .map(|found| (found, catalogue.draining.clone(), records.default_mirrors.max(1)))
+                    .map(|found| {
+                        (
+                            found,
+                            CatalogueMembers::of(catalogue),
+                            catalogue.draining.clone(),
+                            records.default_mirrors.max(1),
+                        )
+                    })
             })
             .map_err(|refusal| refusal.to_string())?;
-        let ((cluster_id, nodes, shards, queues), draining, default_mirrors) =
+        let ((cluster_id, nodes, shards, queues), members, draining, default_mirrors) =
             records.ok_or("the cluster is not formed yet, or this broker's copy of its catalogue is not there yet")?;
         let reports = self.gather_reports().await;
         let by_shard = Led::by_shard(&reports);
         let placed = shards.into_iter().map(|(id, record)| (id, record.placed_on));
-        let placed = placed.chain([(CATALOGUE_GROUP, CatalogueMembers::among(&nodes).voters)]);
+        let placed = placed.chain([(CATALOGUE_GROUP, members.voters)]);
         let mut shards: Vec<ShardView> = placed.map(|(id, on)| shard_view(id, on, by_shard.get(&id))).collect();
         shards.sort_by_key(|shard| shard.id);
         if self.may_remove_shards() {

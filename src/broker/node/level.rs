@@ -9,6 +9,7 @@
 //! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
 //! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
 //! | 7 | 0.1.0 | nodes are made even within each pool of shards, and only then in all: as it is reached, and from then on |
+//! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
@@ -29,15 +30,15 @@ use tokio::time::timeout;
 use super::{Inner, requests::ATTEMPT};
 use crate::{
     catalogue::{
-        Catalogue, CatalogueMachine, Command, LEVEL_OF_POOLS, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN,
-        LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING,
+        Catalogue, CatalogueMachine, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_REMOVAL,
+        LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING,
     },
     link::Hello,
     refusal::unavailable,
 };
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 7;
+pub const LATEST_LEVEL: u32 = 8;
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
@@ -65,6 +66,7 @@ impl Reached {
             LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
             LEVEL_OF_SPREADING => Self::Where(Catalogue::could_be_spread),
             LEVEL_OF_POOLS => Self::Where(Catalogue::has_an_uneven_pool),
+            LEVEL_OF_MAJORITIES => Self::Where(Catalogue::has_a_crowded_zone),
             _ => Self::AtOnce,
         }
     }

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::Inner;
 use crate::{
-    catalogue::{Command, NodeRecord, ShardRecord},
+    catalogue::{Catalogue, Command, NodeRecord, ShardRecord},
     majority::is_majority,
     shard::Replica,
 };
@@ -22,8 +22,6 @@ const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(600);
 const TURN_TO_FILL: Duration = Duration::from_secs(60);
 /// How often it is looked at whether members are still wanted, where the catalogue stays as it is: nodes go out of reach.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// The most voters of the catalogue.
-const CATALOGUE_VOTERS: usize = 7;
 
 /// Who has a copy of the catalogue: every node, as each answers clients from its own.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,18 +31,25 @@ pub(super) struct CatalogueMembers {
 }
 
 impl CatalogueMembers {
-    pub(super) fn among(nodes: &BTreeMap<NodeId, NodeRecord>) -> Self {
+    pub(super) fn of(catalogue: &Catalogue) -> Self {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::RemovedKeepsVote.is_set() {
-            return Self { voters: nodes.keys().copied().collect(), learners: BTreeSet::new() };
+            return Self { voters: catalogue.records.nodes.keys().copied().collect(), learners: BTreeSet::new() };
         }
-        let mut nodes = nodes.iter().filter(|(_, node)| !node.replaced).map(|(id, _)| *id);
-        let voters = nodes.by_ref().take(CATALOGUE_VOTERS).collect();
+        let voters = catalogue.voters();
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::OnlyVotersAreMembers.is_set() {
             return Self { voters, learners: BTreeSet::new() };
         }
-        Self { voters, learners: nodes.collect() }
+        let learners = catalogue.members().into_iter().filter(|node| !voters.contains(node)).collect();
+        Self { voters, learners }
+    }
+
+    /// The same, with a vote for this node where it is to be a learner.
+    fn with_vote_for(&self, node: NodeId) -> Self {
+        let (mut voters, mut learners) = (self.voters.clone(), self.learners.clone());
+        voters.extend(learners.take(&node));
+        Self { voters, learners }
     }
 
     /// Whether a change to these may begin. Once they are in the log nothing is committed without a majority of them, not even that
@@ -182,10 +187,11 @@ impl Inner {
     /// The members that the catalogue is to have now; none where it is to stay as it is.
     fn catalogue_members(&self) -> Option<CatalogueMembers> {
         let view = self.catalogue.get()?.group.view();
-        let (nodes, draining) =
-            self.catalogue(|catalogue| (catalogue.records.nodes.clone(), catalogue.draining.clone())).ok()?;
-        let (mut wanted, one_leaves) =
-            (CatalogueMembers::among(&nodes), !removed_among(&view.voters, &nodes).is_empty());
+        let found = self.catalogue(|catalogue| {
+            let one_leaves = !removed_among(&view.voters, &catalogue.records.nodes).is_empty();
+            (CatalogueMembers::of(catalogue), one_leaves, catalogue.draining.clone())
+        });
+        let (mut wanted, one_leaves, draining) = found.ok()?;
         // One that is to go and is away gets no vote, and keeps none where the voters become fewer: nobody is to wait for it.
         for node in draining {
             if !self.reaches(node) && (one_leaves || !view.voters.contains(&node)) && wanted.voters.remove(&node) {
@@ -198,10 +204,18 @@ impl Inner {
     async fn reconfigure_catalogue(&self, wanted: CatalogueMembers) {
         let Some(open) = self.catalogue.get() else { return };
         let Ok(_one_at_a_time) = open.reconfiguring.try_lock() else { return };
+        // Who leads loses its vote last, by the next leader: it would lead on without one.
+        let next = wanted.with_vote_for(self.id());
+        if next != wanted
+            && open.group.view().has_members(&next.voters, &next.learners)
+            && let Some(first) = wanted.voters.first()
+        {
+            return self.give_way(&*open.group, *first).await;
+        }
         let is_wanted = || self.catalogue_members().as_ref() == Some(&wanted);
-        let reconfigured = self.while_wanted(is_wanted, open.group.reconfigure(&wanted.voters, &wanted.learners));
+        let reconfigured = self.while_wanted(is_wanted, open.group.reconfigure(&next.voters, &next.learners));
         match timeout(RECONFIGURE_TIMEOUT, reconfigured).await {
-            Ok(Some(Ok(()))) => tracing::info!(?wanted, "the catalogue's members are these"),
+            Ok(Some(Ok(()))) => tracing::info!(wanted = ?next, "the catalogue's members are these"),
             Ok(Some(Err(error))) => tracing::debug!(%error, "the catalogue's members are not as wanted yet"),
             Ok(None) => tracing::info!(?wanted, "other members of the catalogue are wanted by now"),
             Err(_) => tracing::warn!("the catalogue's members were not changed in time"),

@@ -202,8 +202,8 @@ impl Inner {
         self.runs.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
     }
 
-    /// Hands over a shard that this node is to leave: to the preferred node, or else to another mirror. Where none can take it,
-    /// this node leads on.
+    /// Hands over a group in which this node is to vote no more: to the preferred node, or else to another mirror. Where none can
+    /// take it, this node leads on.
     pub(super) async fn give_way<M: Machine>(&self, group: &Group<M>, preferred: NodeId) {
         let mut mirrors: Vec<NodeId> = group.view().in_sync.into_iter().filter(|node| *node != self.id()).collect();
         mirrors.sort_by_key(|node| *node != preferred);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ferrymq_broker::{LATEST_LEVEL, PlacementRefusal, Settings};
 use ferrymq_core::{QueueDeclaration, Session as _};
 
-use crate::{Cluster, in_time, queue, until};
+use crate::{Archives, Cluster, SEGMENT_BYTES, in_time, queue, until};
 
 impl Cluster {
     /// Starts a broker again with a version that supports this level.
@@ -83,6 +83,30 @@ async fn shards_without_queues_go_for_a_drain_once_every_broker_knows_that_and_o
         cluster.until_it_has(2).await;
         assert_eq!(cluster.node(0).cluster().await.unwrap().shards.len(), 13);
         until("it has let go of all", || cluster.node(3).statistics().shards.replicas == 0).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_fourth_voter_of_the_catalogue_in_one_zone_gives_its_vote_to_another_zone_and_leads_no_more() {
+    in_time(async {
+        let cluster = Cluster::unformed(8, SEGMENT_BYTES, Archives::default()).await;
+        let mut formation = cluster.formation();
+        for (node, zone) in formation.nodes.iter_mut().zip("aaaabbcc".chars()) {
+            node.zone = Some(zone.into());
+        }
+        // Who forms the cluster is the first to lead its catalogue.
+        cluster.node(3).form(formation).await.unwrap();
+        cluster.all_serve().await;
+        cluster.until_it_has(8).await;
+        let view = cluster
+            .until_view(0, |view| {
+                let catalogue = view.shards.first();
+                catalogue.is_some_and(|it| it.is_healthy() && it.voters.iter().copied().eq([1, 2, 3, 5, 6, 7, 8]))
+            })
+            .await;
+        assert_ne!(view.catalogue_leader, Some(4));
+        cluster.client(3).await.declare("q").await;
     })
     .await;
 }
