@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Catalogue, command::Answer};
+use super::{Catalogue, command::Answer, zones::LEVEL_OF_MAJORITIES};
 
 /// The level from which on such shards go.
 pub(crate) const LEVEL_OF_REMOVAL: u32 = 2;
@@ -46,11 +46,15 @@ impl Catalogue {
     }
 
     /// Has as many of the nodes that are being emptied stay as a new queue needs for all of its mirrors: had it come a moment
-    /// earlier, they would not have been emptied.
+    /// earlier, they would not have been emptied. From [`LEVEL_OF_MAJORITIES`] on those with the lowest ordinals, which go last.
     pub(super) fn keep_nodes_for(&mut self, mirrors: usize) {
         let lacking = mirrors.saturating_sub(self.homes().count());
         if self.level >= LEVEL_OF_REMOVAL && (1..=self.draining.len()).contains(&lacking) {
-            self.draining = self.draining.iter().skip(lacking).copied().collect();
+            let mut draining: Vec<u64> = self.draining.iter().copied().collect();
+            if self.level >= LEVEL_OF_MAJORITIES {
+                draining.sort_by_key(|node| self.records.nodes.get(node).map(|record| record.ordinal));
+            }
+            self.draining = draining.into_iter().skip(lacking).collect();
             self.rebalance();
         }
     }
@@ -124,6 +128,21 @@ mod tests {
         for mut catalogue in [before, after] {
             assert!(catalogue.draining.is_empty() && catalogue.records.shards.len() == 24);
             assert!(matches!(catalogue.apply(Command::RemoveNode { ordinal: 4 }), Answer::Denied(_)));
+        }
+    }
+
+    #[test]
+    fn of_the_nodes_that_are_being_emptied_a_new_queue_keeps_the_lowest_ordinal_with_the_level_for_that() {
+        for (to, goes) in [(LEVEL_OF_MAJORITIES - 1, 3), (LEVEL_OF_MAJORITIES, 4)] {
+            let mut catalogue = with_unused_shards();
+            catalogue.apply(Command::RaiseLevel { to });
+            // In the place of another one: it has the highest number.
+            catalogue.apply(Command::AddNode(NodeRecord::at(3)));
+            for ordinal in [4, 3] {
+                assert_eq!(catalogue.apply(Command::DrainWithoutUnused { ordinal }), Answer::Done);
+            }
+            assert_eq!(mirrors_of_new_queue(&mut catalogue, 4), 4);
+            assert_eq!(catalogue.draining, BTreeSet::from([catalogue.node_of(goes).unwrap()]));
         }
     }
 

@@ -9,7 +9,7 @@
 //! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
 //! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
 //! | 7 | 0.1.0 | nodes are made even within each pool of shards, and only then in all: as it is reached, and from then on |
-//! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept |
+//! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept; a new queue keeps the nodes with the lowest ordinals |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
