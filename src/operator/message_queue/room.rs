@@ -2,6 +2,7 @@
 //!
 //! Brokers put a shard into as many zones as there are, and only then to who has the least. So they have the same only where
 //! their zones allow it: with three mirrors and three zones, a broker that is alone in its zone has a mirror of everything.
+//! Nor does a zone get more mirrors of a shard than that can lose, where the others have brokers for the rest.
 //! Nobody says how large a shard is: all count as alike. None is split: of twelve on five brokers, one has three.
 //!
 //! What is not known is no room: it is reckoned by what other brokers show, and where none shows anything, nothing is begun.
@@ -93,13 +94,29 @@ fn forced(all: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
     let one_mirror = all.checked_div(u64::try_from(mirrors).ok()?)?;
     let Some(spare) = zones.len().checked_sub(mirrors) else {
         // Each zone has at least one mirror of everything.
-        return most_of(one_mirror, *zones.first()?);
+        return most_of(one_mirror, *zones.first()?).max(forced_by_majority(one_mirror, mirrors, zones));
     };
     // No zone has more than one. So what the largest zones cannot take is left to the smallest: one mirror to the spare zones and
     // one more, two mirrors to these and the next, and so on.
     let shares = (1..=mirrors).filter_map(|left| {
         let brokers: u64 = zones.iter().take(spare + left).sum();
         most_of(one_mirror.saturating_mul(u64::try_from(left).ok()?), brokers)
+    });
+    shares.max()
+}
+
+/// How much one broker has of what the larger zones leave to the smaller ones, as none gets more mirrors than a shard can lose.
+/// Nothing where some zone must get more: brokers do not go by that then.
+fn forced_by_majority(one_mirror: u64, mirrors: usize, zones: &[u64]) -> Option<u64> {
+    let mirrors = u64::try_from(mirrors).ok()?;
+    let can_lose = mirrors.saturating_sub(1) / 2;
+    let taken_from = |first: usize| zones.iter().skip(first).map(|brokers| can_lose.min(*brokers)).sum::<u64>();
+    if taken_from(0) < mirrors {
+        return None;
+    }
+    let shares = (1..zones.len()).filter_map(|smaller| {
+        let left = mirrors.saturating_sub(taken_from(smaller));
+        most_of(one_mirror.saturating_mul(left), zones.iter().take(smaller).sum())
     });
     shares.max()
 }
@@ -313,6 +330,14 @@ mod tests {
         ] {
             let share = fullest(0..staying, &(0..6).collect(), &spread(zones, 60)).unwrap();
             assert_eq!(share.bytes >> 20, mebibytes, "{staying} of {zones}");
+        }
+    }
+
+    #[test]
+    fn small_zones_have_the_mirrors_that_a_large_one_must_not_have() {
+        // One of five mirrors is 1200, and two small zones share three. Of two zones, one has too many in any case.
+        for (zones, most) in [(vec![2, 2, 5], 900), (vec![2, 3, 4], 720), (vec![1, 2, 6], 1200), (vec![2, 7], 600)] {
+            assert_eq!(forced(6000, 5, &zones), Some(most), "{zones:?}");
         }
     }
 
