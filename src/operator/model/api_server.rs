@@ -105,8 +105,9 @@ async fn answer(world: Shared, life: u64, request: Request<Body>) -> Result<Answ
         lock(&world).judge_words(&asked);
     }
     // Nothing comes of it, whatever its fate.
-    if asked.asks("dryRun") == "All" {
-        return Ok(said(&asked.body));
+    if asked.asks("dryRun") == "All" || asked.body["dryRun"][0] == "All" {
+        let answer = lock(&world).dry_run(&asked);
+        return Ok(said(&answer));
     }
     let (fate, there, back) = lock(&world).fate(life, &asked);
     sleep(there).await;
@@ -165,6 +166,19 @@ impl World {
             written.as_ref().map_or_else(|refusal| format!(": {} {}", refusal.0, refusal.1), |_| String::new());
         self.tell(format!("operator: {}{outcome}", asked.text()));
         written.map(|object| said(&object))
+    }
+
+    /// What a write would be answered with. No policy here is against what a budget says.
+    fn dry_run(&self, asked: &Asked) -> Value {
+        let key = asked.key();
+        let answer = if asked.method == Method::DELETE {
+            self.objects.get(&key).cloned().ok_or_else(|| Refusal(404, format!("{key} not found")))
+        } else if asked.plural == "poddisruptionbudgets" {
+            Ok(asked.body.clone())
+        } else {
+            self.admit(&key).map(|()| asked.body.clone())
+        };
+        answer.unwrap_or_else(|refusal| status(&refusal))
     }
 
     fn evict_for_operator(&mut self, key: &str, options: &Value) -> Result<Value, Refusal> {
