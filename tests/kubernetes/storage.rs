@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ferrymq_api::MessageQueue;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -34,7 +35,13 @@ async fn volumes_grow_while_brokers_run_on() {
         let capacity = claim.status.and_then(|status| status.capacity).unwrap_or_default();
         assert_eq!(capacity.get("storage").map(|size| size.0.as_str()), Some("2Gi"), "{pod}");
     }
-    // One that is made later is as big.
+    // One that is made later is as big, from its first moment.
+    until("the StatefulSet to make claims of that size", READY, async || {
+        let set = world.api::<StatefulSet>().get("orders").await.ok()?;
+        let asked = set.spec?.volume_claim_templates?.pop()?.spec?.resources?.requests?;
+        (asked.get("storage")?.0 == "2Gi").then_some(())
+    })
+    .await;
     world.kubectl(&["scale", "mq/orders", "--replicas=4"]);
     world.condition::<MessageQueue>("orders", "ScaleComplete", ("True", "AllRunning"), READY).await;
     world.kubectl(&["wait", "pvc/data-orders-3", "--for=jsonpath={.status.capacity.storage}=2Gi", "--timeout=60s"]);

@@ -25,6 +25,7 @@ mod growth;
 mod machine_reads;
 pub(crate) mod machines;
 mod majority;
+mod outgrown;
 pub(crate) mod plan;
 pub(crate) mod recipe;
 mod reclaim;
@@ -132,11 +133,14 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
     // Pods use what has these names, whoever's it is. Of all else clients are told nothing that is somebody else's.
     observed.objects.retain(|object, _| object.0.carries_pods() || !withheld.contains_key(object));
     done.setback = done.setback.take().or_else(|| withheld.values().next().map(Obstacle::trouble));
-    let plan = plan::next(resource, &cluster, &observed, &context.settings, Timestamp::now());
+    let mut plan = plan::next(resource, &cluster, &observed, &context.settings, Timestamp::now());
     let made = certificates::make(&cluster, &observed, &plan.certificates, SystemTime::now())?;
     let mut objects = build::objects(&cluster, &plan, &observed, &made)?;
     objects.retain(|object| !withheld.contains_key(&(object.kind, object.name.clone())));
     if !cluster.paused {
+        if outgrown::is_to_be_renewed(resource, &cluster, &observed, &plan, &context).await {
+            plan.scale.step = Step::Retemplate;
+        }
         if observed.is_kept && plan.takes_away(&objects, &observed) {
             // A watch may be late in telling what speaks against it, such as that somebody has deleted a claim.
             context.snapshots.forget(&key);

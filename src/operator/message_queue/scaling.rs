@@ -199,7 +199,7 @@ async fn retemplate(
         return Ok(());
     };
     // Not at the look that writes the owner: the resource may have been deleted with `--cascade=orphan` since it was read.
-    if !second_owner::give(cluster, observed, context).await? {
+    if !second_owner::give(cluster, observed, &PatchParams::default(), context).await? {
         return Ok(());
     }
     let name = set.name_any();
@@ -213,7 +213,7 @@ async fn retemplate(
     match sets.delete(&name, &parameters).await {
         Ok(_) => {
             let note = format!("StatefulSet {name} is made anew for volumes of another size; its pods run on");
-            context.tell(resource, EventType::Normal, "RenewingStatefulSet", "Shrink", note).await;
+            context.tell(resource, EventType::Normal, "RenewingStatefulSet", "Resize", note).await;
             Ok(())
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),

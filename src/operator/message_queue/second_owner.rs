@@ -17,7 +17,12 @@ use crate::{
 };
 
 /// Gives the StatefulSet's pods that owner. Gives whether all had it when they were read.
-pub(super) async fn give(cluster: &Cluster, observed: &Observed, context: &Context) -> Result<bool, ReconcileError> {
+pub(super) async fn give(
+    cluster: &Cluster,
+    observed: &Observed,
+    parameters: &PatchParams,
+    context: &Context,
+) -> Result<bool, ReconcileError> {
     // No StatefulSet takes a pod that somebody else controls.
     let owner = OwnerReference { controller: None, ..build::owner(cluster) };
     let mut all_had_it = true;
@@ -26,7 +31,7 @@ pub(super) async fn give(cluster: &Cluster, observed: &Observed, context: &Conte
             all_had_it = false;
             let mut owners = pod.owner_references().to_vec();
             owners.push(owner.clone());
-            write(cluster, pod, &owners, context).await?;
+            write(cluster, pod, &owners, parameters, context).await?;
         }
     }
     Ok(all_had_it)
@@ -42,7 +47,7 @@ pub(super) async fn take_off(cluster: &Cluster, observed: &Observed, context: &C
         if has_it(pod, cluster) {
             let mut owners = pod.owner_references().to_vec();
             owners.retain(|owner| owner.uid != cluster.uid);
-            write(cluster, pod, &owners, context).await?;
+            write(cluster, pod, &owners, &PatchParams::default(), context).await?;
         }
     }
     Ok(())
@@ -64,12 +69,13 @@ async fn write(
     cluster: &Cluster,
     pod: &Pod,
     owners: &[OwnerReference],
+    parameters: &PatchParams,
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let name = pod.name_any();
     let patch = json!({"metadata": {"resourceVersion": pod.resource_version(), "ownerReferences": owners}});
     let pods = Api::<Pod>::namespaced(context.client.clone(), &cluster.namespace);
-    match pods.patch(&name, &PatchParams::default(), &Patch::Merge(&patch)).await {
+    match pods.patch(&name, parameters, &Patch::Merge(&patch)).await {
         Ok(_) => Ok(()),
         // Its watch tells of that, and it is looked at again.
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),

@@ -139,8 +139,8 @@ fn may_not_fit_unheard(observed: &Observed, size: &Size, large: &[u32]) -> bool 
     large.iter().any(is_silent) && fullest > volumes::room(volumes::usable(size, observed))
 }
 
-/// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown stays, as its claims
-/// grow too; of this one it is not known that they can.
+/// Whether the template was made for smaller volumes than are asked for by now. One that volumes have outgrown can wait
+/// (`outgrown.rs`), as its claims grow too; of this one it is not known that they can.
 pub(super) fn is_template_left_over(cluster: &Cluster, observed: &Observed) -> bool {
     template(observed).is_some_and(|template| template.annotations().contains_key(names::SHRINKS_ANNOTATION))
         && template_size(observed).is_some_and(|size| size < volumes::wanted(cluster, observed).bytes)

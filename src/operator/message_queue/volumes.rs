@@ -1,5 +1,5 @@
 //! Volumes that are to be bigger: their claims are told, and their class does it. Brokers run on meanwhile. A claim that a
-//! StatefulSet makes later still has the size of its template, and is told in the same way.
+//! StatefulSet makes before it is made anew (`outgrown.rs`) still has the size of its template, and is told in the same way.
 
 use std::collections::BTreeSet;
 

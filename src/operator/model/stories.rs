@@ -1,6 +1,7 @@
 //! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused,
-//! one that is deleted just after it has grown, one that gets another image while no machine takes who is to help out, one of
-//! which a second broker ends while the first tries a bad image, and one that is drained while no broker is ready.
+//! one whose volumes outgrow their StatefulSet, one that is deleted just after it has grown, one that gets another image while
+//! no machine takes who is to help out, one of which a second broker ends while the first tries a bad image, and one that is
+//! drained while no broker is ready.
 
 use std::time::Duration;
 
@@ -112,6 +113,42 @@ async fn a_stateful_set_goes_only_when_its_pods_have_another_owner_and_the_next_
         lock(&world).denial = Denial::by_quota("pods");
         let alone = json!([["StatefulSet"], ["StatefulSet"], ["StatefulSet"]]);
         until(&world, "the pods go with their StatefulSet", |world| owners(world) == alone).await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn volumes_that_have_grown_get_a_stateful_set_of_their_size_once_all_of_that_is_admitted() {
+    const SIZE: &str = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";
+    let world = World::new(1, None);
+    let uids = |kind: &str| -> Vec<String> {
+        let all = lock(&world).objects.of(kind);
+        all.iter().map(|(_, object)| uid(object).to_owned()).collect()
+    };
+    let alone = json!([["StatefulSet"], ["StatefulSet"], ["StatefulSet"]]);
+    under(&world, async {
+        make_cluster(&world, "Retain").await;
+        let (first, pods) = (uids("statefulsets"), uids("pods"));
+        lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["storage"]["size"] = json!("3Gi"));
+        for denial in [Denial::by_quota("statefulsets"), Denial::by_webhook("pods")] {
+            lock(&world).denial = denial;
+            until(&world, "the volumes have grown", |world| world.unsettled().is_none()).await;
+            pass(&world, 2 * MINUTE).await;
+            assert_eq!(uids("statefulsets"), first);
+            let cluster = lock(&world).objects.shared(CLUSTER).unwrap();
+            let conditions = cluster["status"]["conditions"].as_array().unwrap();
+            assert!(!conditions.iter().any(|it| it["type"] == "Stalled" && it["status"] == "True"), "{conditions:?}");
+        }
+
+        lock(&world).denial = Denial::default();
+        until(&world, "new claims have the size of the others", |world| {
+            let size = world.objects.get(SET).and_then(|set| set.pointer(SIZE)?.as_str());
+            size == Some("3Gi") && owners(world) == alone
+        })
+        .await;
+        let second = uids("statefulsets");
+        pass(&world, MINUTE).await;
+        assert_eq!((uids("statefulsets"), uids("pods")), (second, pods), "once, and no broker is restarted");
     })
     .await;
 }

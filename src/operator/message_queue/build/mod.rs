@@ -45,7 +45,7 @@ pub(crate) use default_user_secret::{
 };
 pub(crate) use exposed_services::exposed_services;
 pub(crate) use pod_disruption_budget::budget;
-pub(crate) use stateful_set::input;
+pub(crate) use stateful_set::{input, stateful_set};
 pub(crate) use verification_pod::verification_pod;
 
 /// All objects of a cluster.
@@ -99,11 +99,7 @@ pub(crate) fn objects(
         // Before the Services of exposed listeners, which wait for it.
         objects.insert(before_exposed, Object::new(Kind::NetworkPolicy, names::network_policy(name), &policy)?);
     }
-    objects.push(Object::new(
-        Kind::StatefulSet,
-        names::stateful_set(name),
-        &stateful_set::stateful_set(cluster, plan),
-    )?);
+    objects.push(Object::new(Kind::StatefulSet, names::stateful_set(name), &stateful_set(cluster, plan))?);
     // What a StatefulSet says is tried counts as of the recipe in the ConfigMap. So another recipe is recorded only when it says
     // that no more: else, where the writing breaks off between the two, what was given up is waited for, and for ever.
     if trial::is_under_way(observed) && plan.kept.is_none() {
