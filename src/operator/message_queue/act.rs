@@ -18,9 +18,10 @@ use crate::{
     links::{admin_client, secret_text},
     message_queue::{
         asked_size, backups,
-        dereference::{Credentials, Observed},
+        dereference::{Credentials, Observed, is_ready},
         eviction::{delete, evict, is_for_another},
         forming::Forming,
+        machine_reads::drained_machine,
         machines::{self, LostVolume, Machine, MachineState},
         plan::Plan,
         reclaim,
@@ -450,9 +451,12 @@ async fn replace(
     let Some(pod) = observed.pods.get(&ordinal) else { return Ok(()) };
     let name = pod.name_any();
     let api = Api::<Pod>::namespaced(context.client.clone(), &resource.namespace().unwrap_or_default());
-    let taken = match is_for_another(&resource.name_any(), observed) {
+    let drained = drained_machine(context, observed, ordinal).await?;
+    let may_delete = drained.is_none();
+    let is_shut = is_for_another(&resource.name_any(), observed);
+    let taken = match may_delete && is_shut {
         true => delete(&api, pod).await.map(|()| None),
-        false => evict(&api, pod).await,
+        false => evict(&api, pod, may_delete).await,
     };
     match taken {
         Ok(None) => {
@@ -460,8 +464,15 @@ async fn replace(
             context.tell(resource, EventType::Normal, "RestartingBroker", "Restart", note).await;
         }
         Ok(Some(said)) => {
-            done.restart_waits =
-                Some(format!("{name} is to be restarted, and waits, as no broker may be evicted now: {said}"));
+            // One that is ready waits for its budget on any machine: no drain is to be called off for that.
+            let why = match drained.filter(|_| is_shut || !is_ready(pod)) {
+                Some(machine) => format!(
+                    "its machine {machine} is cordoned or being emptied, and could take along what no majority of the \
+                     others has; call the drain off, and then: kubectl uncordon {machine}"
+                ),
+                None => format!("no broker may be evicted now: {said}"),
+            };
+            done.restart_waits = Some(format!("{name} is to be restarted, and waits, as {why}"));
             return Ok(());
         }
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}

@@ -1,7 +1,8 @@
 //! How the pod of a broker is taken away, which is made anew then: by an eviction, as `kubectl drain` does it. What the operator
 //! knows of the pods may be seconds old, and so may what whoever drains a machine knows: the API server compares both with the
 //! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always: where the budget keeps such
-//! a one from drains, as its volume could go with its machine, the operator deletes it.
+//! a one from drains, as its volume could go with its machine, the operator deletes it. Not while a drain may
+//! wait for just that pod, and the others cannot do without its volume.
 
 use k8s_openapi::{
     api::{core::v1::Pod, policy::v1::Eviction},
@@ -33,7 +34,8 @@ pub(crate) fn is_for_another(cluster: &str, observed: &Observed) -> bool {
 }
 
 /// Evicts a pod: this one, and no other of its name. Gives why it stays for now, where its budget does not allow it to go.
-pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod) -> Result<Option<String>, kube::Error> {
+/// Where no eviction would ever get it away it is deleted, if it may be.
+pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod, may_delete: bool) -> Result<Option<String>, kube::Error> {
     #[cfg(test)]
     if crate::model::Flaw::DeletePods.is_set() || crate::model::Flaw::RestartAtOnce.is_set() {
         return delete(pods, pod).await.map(|()| None);
@@ -53,9 +55,10 @@ pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod) -> Result<Option<String>, 
         Ok(_) => Ok(None),
         // A user has made another budget for it. Kubernetes evicts nobody then, so that no other one goes meanwhile.
         Err(kube::Error::Api(status)) if status.code == 500 && status.message.contains(SEVERAL_BUDGETS) => {
-            delete(pods, pod).await.map(|()| None)
+            if may_delete { delete(pods, pod).await.map(|()| None) } else { Ok(Some(status.message.clone())) }
         }
         Err(kube::Error::Api(status)) => match of_budget(&status) {
+            Some(why) if !may_delete => Ok(Some(why)),
             Some(why) => Ok((!delete_unready(pods, pod).await?).then_some(why)),
             None => Err(kube::Error::Api(status)),
         },
@@ -113,11 +116,13 @@ mod tests {
 
     /// Of a pod that is ready, where its eviction is answered so.
     async fn evicted(code: u16, answer: Value) -> Evicted {
-        evicted_as("True", code, answer, 200).await
+        evicted_as("True", code, answer, Some(200)).await
     }
 
-    /// Of a pod whose condition `Ready` says that, where its eviction and its deletion are answered so.
-    async fn evicted_as(ready: &str, code: u16, answer: Value, deletion: u16) -> Evicted {
+    /// Of a pod whose condition `Ready` says that, where its eviction and its deletion are answered so; without an answer
+    /// to that, it may not be deleted.
+    async fn evicted_as(ready: &str, code: u16, answer: Value, deletion: Option<u16>) -> Evicted {
+        let (may_delete, deletion) = (deletion.is_some(), deletion.unwrap_or(200));
         let asked = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&asked);
         let service = service_fn(move |request: Request<Body>| {
@@ -136,7 +141,7 @@ mod tests {
         let pod = json!({"metadata": {"name": "orders-2", "uid": "u", "resourceVersion": "7"},
             "status": {"conditions": [{"type": "Ready", "status": ready}]}});
         let pods = Api::namespaced(Client::new(service, "shop"), "shop");
-        let outcome = evict(&pods, &serde_json::from_value(pod).unwrap()).await;
+        let outcome = evict(&pods, &serde_json::from_value(pod).unwrap(), may_delete).await;
         let asked = asked.lock().unwrap().clone();
         (outcome, asked)
     }
@@ -181,12 +186,12 @@ mod tests {
     async fn a_broker_that_is_not_ready_is_restarted_though_no_drain_may_take_it() {
         let refusal = json!({"kind": "Status", "status": "Failure", "code": 429,
             "details": {"causes": [{"reason": BUDGET, "message": "not now"}]}});
-        let (outcome, asked) = evicted_as("False", 429, refusal.clone(), 200).await;
+        let (outcome, asked) = evicted_as("False", 429, refusal.clone(), Some(200)).await;
         assert_eq!(outcome.unwrap(), None, "it never gets what it can start with");
         let (what, body) = &asked[1];
         assert_eq!(what, "DELETE /api/v1/namespaces/shop/pods/orders-2");
         assert_eq!(body["preconditions"], json!({"uid": "u", "resourceVersion": "7"}));
-        let (outcome, _) = evicted_as("False", 429, refusal, 409).await;
+        let (outcome, _) = evicted_as("False", 429, refusal, Some(409)).await;
         assert_eq!(outcome.unwrap().as_deref(), Some("not now"), "it may be ready by now");
     }
 
@@ -202,5 +207,16 @@ mod tests {
         let (what, body) = &asked[1];
         assert_eq!(what, "DELETE /api/v1/namespaces/shop/pods/orders-2");
         assert_eq!(body["preconditions"]["uid"], "u");
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_a_drain_is_to_wait_for_is_not_deleted_for_any_budget() {
+        let refusal = json!({"kind": "Status", "status": "Failure", "code": 429,
+            "details": {"causes": [{"reason": BUDGET, "message": "not now"}]}});
+        let several = json!({"kind": "Status", "status": "Failure", "code": 500, "message": SEVERAL_BUDGETS});
+        for (code, answer) in [(429, refusal), (500, several)] {
+            let (outcome, asked) = evicted_as("False", code, answer, None).await;
+            assert_eq!((outcome.unwrap().is_some(), asked.len()), (true, 1), "{code}: its machine goes next");
+        }
     }
 }

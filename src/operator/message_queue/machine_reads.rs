@@ -10,8 +10,9 @@ use kube::{Api, ResourceExt, api::ListParams};
 
 use crate::{
     context::Context,
+    error::ReconcileError,
     message_queue::{
-        dereference::is_ready,
+        dereference::{Observed, is_ready},
         endpoints,
         machines::{self, HOST_NAME, Machine, MachineState, OnLostMachine},
     },
@@ -88,6 +89,24 @@ pub(crate) async fn machines(
     (machines.into_iter().flatten().collect(), lost.into_iter().flatten().collect())
 }
 
+/// The machine of a broker, where a drain may wait for its pod, and what only this broker has may go with that machine. Read at the
+/// last moment: no watch tells of machines.
+pub(super) async fn drained_machine(
+    context: &Context,
+    observed: &Observed,
+    ordinal: u32,
+) -> Result<Option<String>, ReconcileError> {
+    let name = observed.pods.get(&ordinal).and_then(|pod| pod.spec.as_ref()?.node_name.clone());
+    let Some(name) = name.filter(|_| machines::may_take_data_along(observed, ordinal)) else { return Ok(None) };
+    let read = Api::<Node>::all(context.client.clone()).get_opt(&name).await;
+    match read {
+        Ok(node) => Ok(node.as_ref().is_some_and(machines::may_be_drained).then_some(name)),
+        // That does not pass: a broker that cannot start would never get what it can start with.
+        Err(kube::Error::Api(status)) if status.code == 403 => Ok(None),
+        Err(source) => Err(ReconcileError::Read { what: format!("Node {name}"), source }),
+    }
+}
+
 /// Whether a volume of the cluster with this uid lies on a machine, or cannot be read and so may. Where a volume lies does not
 /// change: it is read until that is known, and then no more.
 pub(crate) async fn may_lie_on_machines(
@@ -147,7 +166,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{resource, settings},
+        fixture::{resource, rolling, settings, shard, view},
         metrics::Stores,
         watched::resources,
     };
@@ -226,6 +245,29 @@ mod tests {
             [("{storage: {size: 1Gi}}", "west"), ("{storage: {size: 1Gi}, topologySpread: {key: rack}}", "7")]
         {
             assert_eq!(zones(&context, &resource(spec), &pods).await, BTreeMap::from([(0, zone.to_owned())]));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_drain_counts_where_the_machine_may_take_along_what_the_others_cannot_do_without() {
+        let tainted = |key: &str| json!({"metadata": {}, "spec": {"taints": [{"key": key, "effect": "NoSchedule"}]}});
+        let cordoned = || json!({"metadata": {}, "spec": {"unschedulable": true}});
+        let seen = |in_sync: &[u64]| Some(view(vec![shard(1, &[1, 2, 3], in_sync)]));
+        for (node, volumes_on_machines, view, counts) in [
+            (cordoned(), true, None, true),
+            (cordoned(), true, seen(&[1, 3]), true),
+            (cordoned(), true, seen(&[1, 2]), false),
+            (cordoned(), false, None, false),
+            (tainted("karpenter.sh/disrupted"), true, None, true),
+            (tainted("dedicated"), true, None, false),
+        ] {
+            let mut observed = Observed { volumes_on_machines, view, ..rolling(["old"; 3]) };
+            let spec = json!({"nodeName": "worker", "containers": []});
+            observed.pods.get_mut(&2).unwrap().spec = serde_json::from_value(spec).unwrap();
+            let what = format!("{node} {volumes_on_machines} {:?}", observed.view);
+            let context = answered(move |_| node.clone());
+            let machine = drained_machine(&context, &observed, 2).await.unwrap();
+            assert_eq!(machine.as_deref(), counts.then_some("worker"), "{what}");
         }
     }
 }

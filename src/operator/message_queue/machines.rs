@@ -15,6 +15,9 @@ use crate::{
 /// By this taint an administrator says that a machine is off, and that its volumes may go elsewhere.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
+/// The taints by which autoscalers, which do not cordon a machine, say that they empty it.
+const DRAINED_BY: [&str; 3] = ["ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted", "karpenter.sh/disruption"];
+
 /// The name by which volumes that lie on a machine are bound to it.
 pub(crate) const HOST_NAME: &str = "kubernetes.io/hostname";
 
@@ -55,6 +58,20 @@ pub(crate) fn state(node: Option<&Node>) -> MachineState {
         return MachineState::OutOfService;
     }
     MachineState::Silent(ready.and_then(|ready| ready.last_transition_time.as_ref()).map(|time| time.0))
+}
+
+/// Whether somebody may be emptying a machine. Nothing tells that of one that is only cordoned.
+pub(super) fn may_be_drained(node: &Node) -> bool {
+    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true))
+        || node.metadata.deletion_timestamp.is_some()
+        || taints.any(|taint| DRAINED_BY.contains(&taint.key.as_str()))
+}
+
+/// Whether the machine of a broker may take along what the others cannot fill it with again. An old view does not tell.
+pub(super) fn may_take_data_along(observed: &Observed, ordinal: u32) -> bool {
+    observed.volumes_on_machines
+        && observed.current_view().is_none_or(|view| !majority::lost_without(view, &[ordinal]).is_empty())
 }
 
 /// The machines that a volume can be reached from, where it lies on machines.

@@ -124,6 +124,10 @@ impl World {
             if silent.is_none_or(|silent| silent > 40_000) {
                 self.set_condition(&format!("nodes/{name}"), "Ready", silent.is_none(), "NodeStatusUnknown");
             }
+            let key = format!("nodes/{name}");
+            if self.objects.get(&key).is_some_and(|node| (node["spec"]["unschedulable"] == true) != machine.drained) {
+                self.objects.edit(&key, |node| node["spec"]["unschedulable"] = json!(machine.drained));
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use super::{
     flaw::Flaw,
     judge::CLUSTER,
     kubernetes::{SET, image_of, is_good, is_ready},
-    objects::uid,
+    objects::{is_going, uid},
     world::{Shared, World, lock, operate, pass},
 };
 use crate::{fixture::resource, names::GOES_WITH_ANNOTATION};
@@ -268,6 +268,16 @@ async fn an_operator_that_gives_a_bad_image_to_a_second_voter_is_found_out() {
     assert!(broken.iter().any(|what| what.contains("cannot start with")), "{broken:?}");
 }
 
+/// The processes of all brokers end, and are started again after so many milliseconds.
+fn end_all_brokers(world: &Shared, pause: u64) {
+    let mut world = lock(world);
+    let again = world.now() + pause;
+    for (_, pod) in world.objects.of("pods") {
+        world.stop(uid(&pod));
+        world.due.insert(uid(&pod).to_owned(), again);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_drain_takes_a_broker_for_not_being_ready_whose_volume_lies_on_its_machine() {
     for is_local in [true, false] {
@@ -275,18 +285,38 @@ async fn no_drain_takes_a_broker_for_not_being_ready_whose_volume_lies_on_its_ma
         lock(&world).local_volumes = is_local;
         under(&world, async {
             make_cluster(&world, "Retain").await;
-            {
-                let mut world = lock(&world);
-                let again = world.now() + 60_000;
-                for (_, pod) in world.objects.of("pods") {
-                    world.stop(uid(&pod));
-                    world.due.insert(uid(&pod).to_owned(), again);
-                }
-            }
+            end_all_brokers(&world, 60_000);
             pass(&world, MINUTE / 2).await;
         })
         .await;
         let is_refused = lock(&world).evict("pods/orders-1", &json!({})).is_err();
         assert_eq!(is_refused, is_local);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_restart_lets_a_drain_end_that_waits_for_a_broker_which_may_have_the_last_copy() {
+    const FIRST: &str = "pods/orders-0";
+    let world = World::new(1, None);
+    lock(&world).local_volumes = true;
+    under(&world, async {
+        make_cluster(&world, "Retain").await;
+        end_all_brokers(&world, 3_600_000);
+        pass(&world, MINUTE / 2).await;
+        let pod = lock(&world).objects.get(FIRST).cloned().unwrap();
+        let machine = pod["spec"]["nodeName"].as_str().unwrap();
+        let stays = |world: &World| world.objects.get(FIRST).is_some_and(|now| uid(now) == uid(&pod) && !is_going(now));
+        lock(&world).machines.get_mut(machine).unwrap().drained = true;
+        lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:2"));
+        pass(&world, 5 * MINUTE).await;
+        until(&world, "its restart is due", |world| {
+            !stays(world) || world.objects.get(CLUSTER).unwrap()["status"].to_string().contains("kubectl uncordon")
+        })
+        .await;
+        assert!(stays(&lock(&world)), "its machine is deleted next");
+
+        lock(&world).machines.get_mut(machine).unwrap().drained = false;
+        until(&world, "it is restarted", |world| !stays(world)).await;
+    })
+    .await;
 }
