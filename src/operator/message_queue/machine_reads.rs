@@ -122,7 +122,7 @@ pub(crate) async fn may_lie_on_machines(
         Some(async move {
             let is_on_machine = match known {
                 Some(known) => known,
-                None => !hosts(context, &volume).await?.is_empty(),
+                None => machines::lies_on_machines(&read_volume(context, &volume).await?),
             };
             Some((claim, is_on_machine))
         })
@@ -133,18 +133,17 @@ pub(crate) async fn may_lie_on_machines(
     !all_stay
 }
 
-/// The machines that a volume lies on, where it can be read. Whoever makes a claim may write anything for its name.
-async fn hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
+/// A volume, where it can be read. Whoever makes a claim may write anything for its name.
+async fn read_volume(context: &Context, volume: &str) -> Option<PersistentVolume> {
     if !names::is_plain(volume) {
         return None;
     }
-    let volume = Api::<PersistentVolume>::all(context.client.clone()).get_opt(volume).await.ok()??;
-    Some(machines::hosts(&volume))
+    Api::<PersistentVolume>::all(context.client.clone()).get_opt(volume).await.ok()?
 }
 
 /// The machines that a volume lies on, where none of them is there any more.
 async fn lost_hosts(context: &Context, volume: &str) -> Option<Vec<String>> {
-    let hosts = hosts(context, volume).await?;
+    let hosts = machines::hosts(&read_volume(context, volume).await?);
     if hosts.is_empty() {
         return None;
     }
@@ -229,9 +228,9 @@ mod tests {
     #[tokio::test]
     async fn what_a_claim_calls_its_volume_leads_to_nothing_else() {
         let context = answered(|_| json!({"metadata": {}, "spec": {}}));
-        assert_eq!(hosts(&context, "pvc-1").await, Some(Vec::new()));
+        assert!(read_volume(&context, "pvc-1").await.is_some());
         for name in ["../nodes/worker", "data/status", "data?watch=true"] {
-            assert_eq!(hosts(&context, name).await, None, "{name}");
+            assert_eq!(read_volume(&context, name).await, None, "{name}");
         }
     }
 
@@ -268,6 +267,26 @@ mod tests {
             let context = answered(move |_| node.clone());
             let machine = drained_machine(&context, &observed, 2).await.unwrap();
             assert_eq!(machine.as_deref(), counts.then_some("worker"), "{what}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_volume_lies_on_a_machine_by_the_label_of_a_driver_too_and_is_not_lost_by_that() {
+        for (by, key, lies) in [
+            ("matchExpressions", "topology.topolvm.io/node", true),
+            ("matchExpressions", "openebs.io/nodeid", true),
+            ("matchFields", "metadata.name", true),
+            ("matchExpressions", "topology.gke.io/zone", false),
+        ] {
+            let context = answered(move |_| {
+                let term = json!({by: [{"key": key, "operator": "In", "values": ["a"]}]});
+                let spec = json!({"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+                json!({"metadata": {}, "spec": spec, "items": []})
+            });
+            let claim = json!({"metadata": {"uid": "a"}, "spec": {"volumeName": "data"}});
+            let claims = BTreeMap::from([(0, serde_json::from_value::<PersistentVolumeClaim>(claim).unwrap())]);
+            assert_eq!(may_lie_on_machines(&context, "uid", &claims).await, lies, "{key}");
+            assert_eq!(lost_hosts(&context, "data").await, None, "{key}");
         }
     }
 }

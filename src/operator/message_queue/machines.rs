@@ -3,7 +3,7 @@
 
 use ferrymq_api::{Cluster, Reason};
 use k8s_openapi::{
-    api::core::v1::{Node, PersistentVolume, Pod},
+    api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod},
     jiff::{SignedDuration, Timestamp},
 };
 
@@ -20,6 +20,9 @@ const DRAINED_BY: [&str; 3] = ["ToBeDeletedByClusterAutoscaler", "karpenter.sh/d
 
 /// The name by which volumes that lie on a machine are bound to it.
 pub(crate) const HOST_NAME: &str = "kubernetes.io/hostname";
+
+/// How the keys end that name one machine: of labels, as `topology.topolvm.io/node` and `openebs.io/nodename`, and of the field.
+const OF_ONE_MACHINE: [&str; 5] = ["hostname", "node", "nodename", "nodeid", "metadata.name"];
 
 /// How long a pod waits for a machine that is gone before its volume is given up: one that is made anew under its old name
 /// has its disk still.
@@ -88,6 +91,18 @@ pub(crate) fn hosts(volume: &PersistentVolume) -> Vec<String> {
         }
     }
     hosts
+}
+
+/// Whether a volume seems to lie on machines, by whatever it is bound to them. That is enough to hold up a drain, and not to give
+/// it up.
+pub(super) fn lies_on_machines(volume: &PersistentVolume) -> bool {
+    let names_machine = |one: &NodeSelectorRequirement| {
+        one.operator == "In" && one.key.rsplit('/').next().is_some_and(|end| OF_ONE_MACHINE.contains(&end))
+    };
+    let is_of_machine =
+        |term: &NodeSelectorTerm| term.match_expressions.iter().chain(&term.match_fields).flatten().any(names_machine);
+    let affinity = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
+    affinity.is_some_and(|affinity| affinity.node_selector_terms.iter().all(is_of_machine))
 }
 
 /// Since when a pod waits for a machine that takes it.
