@@ -2,7 +2,8 @@
 //! because a machine that can never be drained costs more than a queue with a single mirror being away for a moment. A
 //! broker that is not ready may be evicted always where its volume stays: it serves nothing. One that lies on a machine may go
 //! with that, once it is drained, and the last copy of a queue is on a broker that is not ready: there the budget counts for all.
-//! Where somebody deleted a volume that has what is nowhere else, none may go, ready or not.
+//! Where somebody deleted a volume that has what is nowhere else, none may go, ready or not. Nor while Kubernetes would not make
+//! one of the pods again.
 //!
 //! Kubernetes counts pods that are ready, and a broker is ready long before it has all that it is to hold. So the budget is
 //! what the mirrors that are in sync can spare now. It shrinks as soon as a broker goes, and grows again when that one is
@@ -23,7 +24,7 @@ use k8s_openapi::{
 use super::{object_meta, selector};
 use crate::{
     cluster_state::with_recorded_mirrors,
-    message_queue::{dereference::Observed, machines, majority, restart, scale},
+    message_queue::{batches, dereference::Observed, machines, majority, restart, scale},
     names,
     objects::Kind,
 };
@@ -31,7 +32,8 @@ use crate::{
 pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> PodDisruptionBudget {
     // With `AlwaysAllow` Kubernetes evicts a pod that is not ready without a look at the budget, also at one of none.
     // For volumes on machines that is ruled out beforehand: a drain that tries again and again is there before the operator.
-    let unready = if observed.volumes_on_machines || is_shut(observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
+    let unready =
+        if observed.volumes_on_machines || is_shut(cluster, observed) { "IfHealthyBudget" } else { "AlwaysAllow" };
     PodDisruptionBudget {
         metadata: object_meta(cluster, names::pod_disruption_budget(&cluster.name)),
         spec: Some(PodDisruptionBudgetSpec {
@@ -44,14 +46,17 @@ pub(crate) fn pod_disruption_budget(cluster: &Cluster, observed: &Observed) -> P
     }
 }
 
-/// Whether a broker would take along what is nowhere else: a budget cannot name one pod, so none may go.
-fn is_shut(observed: &Observed) -> bool {
+/// Whether a broker would take along what is nowhere else, or would get no new pod: a budget cannot name one pod, so none may go.
+fn is_shut(cluster: &Cluster, observed: &Observed) -> bool {
+    let mut running =
+        observed.pods.range(..observed.replicas()).filter(|(_, pod)| pod.metadata.deletion_timestamp.is_none());
     observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal))
+        || running.any(|(ordinal, _)| batches::keeps_away(cluster, observed, *ordinal).is_some())
 }
 
 /// How many brokers may be evicted now.
 fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
-    if is_shut(observed) {
+    if is_shut(cluster, observed) {
         return 0;
     }
     let most = u64::from(with_recorded_mirrors(cluster, observed.resource.as_ref()).tolerated_failures().max(1));
@@ -262,5 +267,28 @@ mod tests {
         assert_eq!(evictable(THREE, &with(few)), Some(IntOrString::Int(1)));
         let filled = shard(2, &[1, 2], &[1]);
         assert_eq!(evictable(THREE, &with(vec![filled])), Some(IntOrString::Int(0)), "what is there is nowhere else");
+    }
+
+    #[test]
+    fn nobody_is_evicted_ready_or_not_while_one_would_get_no_new_pod() {
+        let is_shut_by = |change: &dyn Fn(&mut Observed)| {
+            let mut observed = with(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]);
+            let set = json!({"replicas": 3, "selector": {}, "template": {}});
+            observed.stateful_set.as_mut().unwrap().spec = serde_json::from_value(set).unwrap();
+            change(&mut observed);
+            let spec = pod_disruption_budget(&cluster(THREE), &observed).spec.unwrap();
+            spec.max_unavailable == Some(IntOrString::Int(0))
+                && spec.unhealthy_pod_eviction_policy.as_deref() == Some("IfHealthyBudget")
+        };
+        assert!(is_shut_by(&|observed| observed.pods.retain(|ordinal, _| *ordinal != 0)));
+        assert!(!is_shut_by(&|observed| observed.pods.retain(|ordinal, _| *ordinal != 1)), "none is behind it");
+        assert!(!is_shut_by(&|observed| observed.pods.clear()), "none is there yet");
+        for (finalizer, stays) in [("example.com/snapshot", true), ("kubernetes.io/pvc-protection", false)] {
+            let going = json!({"metadata": {"deletionTimestamp": "2026-11-22T12:00:00Z", "finalizers": [finalizer]}});
+            let is_shut = is_shut_by(&|observed| {
+                observed.claims.insert(2, serde_json::from_value(going.clone()).unwrap());
+            });
+            assert_eq!(is_shut, stays, "{finalizer}");
+        }
     }
 }
