@@ -23,7 +23,7 @@ use crate::{
     backup,
     context::Context,
     fixture::{node, settings, shard, topic_resource, view},
-    message_queue::{self, dereference},
+    message_queue::{self, claim_users::ClaimUser, dereference},
     metrics::Stores,
     model::answered_by,
     names::{BACKUP_FINALIZER, SCHEDULED_LABEL, TOPIC_FINALIZER},
@@ -257,6 +257,35 @@ async fn no_broker_is_restarted_by_a_snapshot_from_before_its_claim_was_deleted(
             assert_eq!(takes_a_pod(&server, &context).await, !is_deleted, "its claim is deleted: {is_deleted}");
         };
         answered_by(brokers(Arc::clone(&is_well)), Box::pin(story)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_pod_that_keeps_a_deleted_claim_is_seen_though_no_watch_tells_of_it() {
+    for (name, machine, deleted_at, keeps) in [
+        ("copy", Some("worker"), Some(DELETED_AT), true),
+        ("copy", None, Some(DELETED_AT), false),
+        ("copy", Some("worker"), None, false),
+        ("orders-0", Some("worker"), Some(DELETED_AT), false),
+    ] {
+        let server = ApiServer::new(Weather::Fine);
+        server.keep_formed(|_| {});
+        keep_broker(&server, 0, "new");
+        let path = "/api/v1/namespaces/shop/persistentvolumeclaims/data-orders-0";
+        let mut claim = server.object(path).unwrap();
+        claim["metadata"]["deletionTimestamp"] = json!(deleted_at);
+        server.keep(path, claim);
+        let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-orders-0"}});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"containers": [], "nodeName": machine, "volumes": [volume]}, "status": {"phase": "Succeeded"}});
+        server.keep(&format!("/api/v1/namespaces/shop/pods/{name}"), pod);
+        let story = async {
+            let observed =
+                dereference::read(&read::<MessageQueue>(&server, CLUSTER), &watching(&server)).await.unwrap();
+            let user = keeps.then(|| ClaimUser::Pod(name.to_owned()));
+            assert_eq!(observed.claim_users.get(&0), user.as_ref(), "{name} {machine:?} {deleted_at:?}");
+        };
+        answered_by(brokers(Arc::new(AtomicBool::new(false))), Box::pin(story)).await;
     }
 }
 

@@ -11,6 +11,7 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
+        claim_users::ClaimUser,
         dereference::Observed,
         machines::unplaced_since,
         plan::COMES_BACK_WITHIN,
@@ -67,13 +68,24 @@ fn holds_up(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<Stri
 
 /// What keeps the deleted claim of a broker besides its pod, as a snapshot that is being taken: the next pod waits for that.
 fn held_claim(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
-    let finalizer = going(observed, ordinal)?.finalizers().iter().find(|it| it.as_str() != PROTECTION)?;
+    let finalizer = going(observed, ordinal)?.finalizers().iter().find(|it| it.as_str() != PROTECTION);
+    let Some(finalizer) = finalizer else { return used_claim(cluster, observed, ordinal) };
     Some(format!(
         "Kubernetes makes no new pod {} while {}, which is being deleted, waits for {}",
         names::pod(&cluster.name, ordinal),
         names::claim(&cluster.name, ordinal),
         shortened(finalizer)
     ))
+}
+
+/// Which other pod keeps the claim of a broker once that is deleted.
+pub(super) fn used_claim(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Option<String> {
+    let (pod, claim) = (names::pod(&cluster.name, ordinal), names::claim(&cluster.name, ordinal));
+    let who = match observed.claim_users.get(&ordinal)? {
+        ClaimUser::Pod(other) => format!("pod {other} has it"),
+        ClaimUser::Unread(error) => format!("another pod has it, which is not known ({error})"),
+    };
+    Some(format!("Kubernetes makes no new pod {pod} before {claim} has gone, and that stays while {who}"))
 }
 
 fn going(observed: &Observed, ordinal: u32) -> Option<&PersistentVolumeClaim> {

@@ -29,6 +29,7 @@ use crate::{
         backup_reads::backups,
         broker_reads::{address, broker_container, brokers, view},
         certificates::was_made_for_clients,
+        claim_users::{self, ClaimUser},
         event_reads::events,
         machine_reads::{addresses, machines, may_lie_on_machines, zones},
         machines::{Machine, OnLostMachine},
@@ -69,6 +70,8 @@ pub(crate) struct Observed {
     pub(crate) claims: BTreeMap<u32, PersistentVolumeClaim>,
     /// The last that Kubernetes said of a claim that is not bound.
     pub(crate) claim_events: BTreeMap<u32, Said>,
+    /// Who else has a claim that goes when its broker stops, by ordinal.
+    pub(crate) claim_users: BTreeMap<u32, ClaimUser>,
     /// Claims of archives that a new pod cannot count on, by name.
     pub(crate) unusable_claims: BTreeMap<String, Unusable>,
     /// The last refusal of a pod, where pods are missing.
@@ -249,6 +252,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         tracing::debug!(cluster = name, error = %chain(error), "what Kubernetes said last is not known");
     });
     let (claim_events, pod_refusal) = events.unwrap_or_default();
+    let claim_users = claim_users::read(context, &namespace, &name, &pods, &claims).await;
     let unusable_claims = archive_claims::read(context, resource, stateful_set.as_ref()).await;
     let zones = zones(context, resource, &pods).await;
     let addresses = addresses(context, resource, &pods).await;
@@ -263,6 +267,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         pods,
         claims,
         claim_events,
+        claim_users,
         unusable_claims,
         pod_refusal,
         surplus,
@@ -290,6 +295,7 @@ fn is_calm(observed: &Observed) -> bool {
     replicas.and_then(|replicas| usize::try_from(replicas).ok()) == Some(observed.pods.len())
         && observed.pods.values().all(|pod| pod.metadata.deletion_timestamp.is_none() && is_ready(pod))
         && observed.claims.values().all(is_bound)
+        && observed.claim_users.is_empty()
         && observed.unusable_claims.is_empty()
         && observed.credentials.version.is_some()
 }

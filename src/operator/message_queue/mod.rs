@@ -14,6 +14,7 @@ mod broker_reads;
 mod budget_check;
 pub(crate) mod build;
 pub(crate) mod certificates;
+pub(crate) mod claim_users;
 pub(crate) mod connections;
 pub(crate) mod dereference;
 mod drills;

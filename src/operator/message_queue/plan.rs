@@ -217,6 +217,11 @@ pub(crate) fn next(
     {
         scale.step = Step::Await(why);
     }
+    if let Step::Renew(ordinal) = scale.step
+        && let Some(why) = batches::used_claim(cluster, observed, ordinal)
+    {
+        scale.step = Step::Await(why);
+    }
     Plan {
         scale,
         unnamed_image: unnamed_image::to_note(cluster, before.as_ref(), kept.as_ref(), &image),

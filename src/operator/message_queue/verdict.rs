@@ -321,6 +321,11 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
     if let Some(growth) = growth::trouble(cluster, observed, Timestamp::now()) {
         return verdict(kind, false, growth.reason, growth.message);
     }
+    if matches!(plan.scale.step, Step::Await(_))
+        && let Some(why) = observed.claim_users.keys().find_map(|it| batches::used_claim(cluster, observed, *it))
+    {
+        return verdict(kind, false, Reason::VolumesShrinking, format!("a volume waits to be replaced: {why}"));
+    }
     if let Some(going_on) = shrink::progress(cluster, observed) {
         return match &plan.scale.step {
             Step::TooFull { why, .. } => verdict(kind, false, Reason::VolumeShrinkRefused, why.clone()),

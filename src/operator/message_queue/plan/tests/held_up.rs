@@ -4,7 +4,7 @@ use super::{
     trials::{DENIED, image_of_set, just_asked_for, no_image, overdue_of, starting_since},
     *,
 };
-use crate::message_queue::{act::Done, verdict::judge};
+use crate::message_queue::{act::Done, claim_users::ClaimUser, verdict::judge};
 
 const NEWER: &str = "{storage: {size: 1Gi}, image: 'ferrymq:2'}";
 
@@ -124,4 +124,31 @@ fn the_status_says_which_pods_wait_for_one_that_is_not_made() {
         observed.pod_refusal = refusal;
         assert!(said(&observed).contains(WAITS), "{}", said(&observed));
     }
+}
+
+#[test]
+fn no_broker_is_to_be_stopped_whose_deleted_claim_another_pod_may_have() {
+    for user in [ClaimUser::Pod("copy".to_owned()), ClaimUser::Unread("timeout".to_owned())] {
+        let mut observed = serving();
+        with_pods(&mut observed, ["old", "new", "new"], None);
+        observed.claim_users.insert(0, user);
+        assert_eq!(next_of(THREE, &observed, "ferrymq:1").restart, Restart::Ask(0), "its claim stays");
+        delete_claim(0, "kubernetes.io/pvc-protection", &mut observed);
+        let decided = next_of(THREE, &observed, "ferrymq:1").restart;
+        assert!(matches!(&decided, Restart::Wait(why) if why.contains(" has it")), "{decided:?}");
+        assert!(!said(&observed).contains("kubectl delete pod/orders-0"), "{}", said(&observed));
+    }
+}
+
+#[test]
+fn no_volume_is_replaced_while_another_pod_has_its_claim() {
+    let mut observed = serving();
+    observed.view.as_mut().unwrap().nodes.retain(|node| node.ordinal != 0);
+    observed.claims.get_mut(&0).unwrap().annotations_mut().insert(names::EMPTIED_ANNOTATION.to_owned(), "c".to_owned());
+    assert_eq!(next_of(THREE, &observed, "ferrymq:1").scale.step, Step::Renew(0));
+    observed.claim_users.insert(0, ClaimUser::Pod("copy".to_owned()));
+    let plan = next_of(THREE, &observed, "ferrymq:1");
+    assert!(matches!(plan.scale.step, Step::Await(_)), "no pod is made any more: {:?}", plan.scale.step);
+    let verdicts = judge(&cluster(THREE), &observed, &plan, &Done::default(), None);
+    assert!(verdicts.iter().any(|verdict| verdict.message.contains("pod copy has it")));
 }
