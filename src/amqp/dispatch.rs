@@ -139,6 +139,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 self.send(number, crate::codec::ChannelCloseOk {});
                 return Ok(());
             }
+            // Refused below, as by RabbitMQ. The definition has it passed over, but then its client would wait for ever.
+            (Place::Closing, Method::ChannelOpen(_)) => {}
             (Place::Closing, _) => return Ok(()),
             // The answer to a close that the client's own close had overtaken.
             (Place::Free, Method::ChannelCloseOk(_)) => return Ok(()),

@@ -249,6 +249,16 @@ async fn a_channel_must_be_open_once_and_within_the_limit() {
     assert_eq!(client.connection_closed().await.0, 530);
 }
 
+#[tokio::test(start_paused = true)]
+async fn who_opens_a_channel_again_without_answering_its_close_is_not_left_waiting() {
+    let mut client = Client::with_channel(&FakeBroker::new()).await;
+    client.send(1, QueueDeclare { passive: true, ..queue("nothing") }).await;
+    assert_eq!(client.channel_closed(1).await.0, 404);
+    client.send(1, ChannelOpen::default()).await;
+    let answer = timeout(Duration::from_secs(10), client.connection_closed()).await.unwrap();
+    assert_eq!(answer, closed(504, "CHANNEL_ERROR - second 'channel.open' seen"));
+}
+
 /// A client with a channel and the queue `q`, with what says whether it has gone.
 async fn watched(broker: &FakeBroker, has_gone: fn(&DuplexStream) -> bool) -> Client {
     let mut client = Client::watched(broker, Settings::default(), 1 << 20, has_gone);
