@@ -6,6 +6,7 @@ mod api_server;
 mod late_watches;
 mod neighbours;
 mod partings;
+mod replaced;
 mod retained;
 mod secrets;
 mod told;

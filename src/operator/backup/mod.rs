@@ -105,15 +105,15 @@ async fn step(resource: &Backup, context: &Context) -> Result<Step, ReconcileErr
     if resource.metadata.deletion_timestamp.is_some() {
         return let_go(resource, context).await;
     }
+    if !finalizers::has(resource, BACKUP_FINALIZER) {
+        // Before anything is in the archive, and again after `kubectl replace`: else a resource could go and leave it behind.
+        finalizers::add(resource, BACKUP_FINALIZER, context).await?;
+        return Ok(Step::Done(Action::requeue(AT_ONCE)));
+    }
     match ended(resource) {
         Some(true) => return verification::step(resource, context).await.map(Step::Done),
         Some(false) => return Ok(Step::Done(Action::await_change())),
         None => {}
-    }
-    if !finalizers::has(resource, BACKUP_FINALIZER) {
-        // Before anything is in the archive: else a resource could go and leave it behind.
-        finalizers::add(resource, BACKUP_FINALIZER, context).await?;
-        return Ok(Step::Done(Action::requeue(AT_ONCE)));
     }
     let stage = match CheckedBackup::check(resource) {
         Ok(backup) => {

@@ -47,6 +47,10 @@ async fn step(resource: &Topic, context: &Context) -> Result<Step, ReconcileErro
     if resource.metadata.deletion_timestamp.is_some() {
         return let_go(resource, context).await;
     }
+    let is_held = finalizers::has(resource, TOPIC_FINALIZER);
+    if !is_held && status::tells_of_a_topic(resource) {
+        return hold(resource, context).await;
+    }
     let topic = match CheckedTopic::check(resource) {
         Ok(topic) => topic,
         Err(invalid) => {
@@ -56,14 +60,19 @@ async fn step(resource: &Topic, context: &Context) -> Result<Step, ReconcileErro
     };
     let observed = dereference::read(&topic, context).await;
     let plan = plan::next(&topic, &observed);
-    if plan.needs_finalizer() && !finalizers::has(resource, TOPIC_FINALIZER) {
-        // Before anything is made in the broker, and again after `kubectl replace`: else a resource could go and leave it behind.
-        finalizers::add(resource, TOPIC_FINALIZER, context).await?;
-        return Ok(Step::Done(Action::requeue(QUICK)));
+    if !is_held && plan.needs_finalizer(&topic, &observed) {
+        return hold(resource, context).await;
     }
     let outcome = apply::carry_out(resource, &topic, &observed, plan, context).await;
     let settled = status::publish(resource, Some(&topic), &outcome, context).await?;
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })
+}
+
+/// Adds the finalizer: before anything is made in the broker, and again after `kubectl replace`, whatever else is in the way. Else
+/// a resource could go and leave its topic behind.
+async fn hold(resource: &Topic, context: &Context) -> Result<Step, ReconcileError> {
+    finalizers::add(resource, TOPIC_FINALIZER, context).await?;
+    Ok(Step::Done(Action::requeue(QUICK)))
 }
 
 /// The resource is being deleted: does with the topic as its policy says, and drops the finalizer. Where the cluster is gone

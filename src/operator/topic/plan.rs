@@ -7,7 +7,6 @@ use ferrymq_api::{AdoptionPolicy, CheckedTopic};
 
 use crate::{
     cluster_state::{Formed, NotUsable},
-    links::Link,
     topic::dereference::Observed,
 };
 
@@ -47,8 +46,8 @@ pub(crate) enum Plan {
 
 impl Plan {
     /// Whether the resource must not go without the brokers being told.
-    pub(crate) fn needs_finalizer(&self) -> bool {
-        matches!(self, Self::Declare(_) | Self::Settled { .. })
+    pub(crate) fn needs_finalizer(&self, topic: &CheckedTopic, observed: &Observed) -> bool {
+        matches!(self, Self::Declare(_)) || has_it(topic, observed)
     }
 }
 
@@ -71,9 +70,8 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
             Err(NotUsable::Going(why)) => return Plan::ClusterGoing(why),
             Err(NotUsable::NotReady(why)) => return Plan::ClusterNotReady(why),
         };
-    let has_it = |link: &Link| link.view.as_ref().is_some_and(|view| view.declaration.owner.uid == topic.uid);
     // Of two that were made in one second, the one that has the name keeps it.
-    if let Some(older) = observed.older.as_ref().filter(|_| !observed.link.as_ref().is_some_and(has_it)) {
+    if let Some(older) = observed.older.as_ref().filter(|_| !has_it(topic, observed)) {
         return Plan::Conflict(format!(
             "topic {} of cluster {} belongs to the older Topic {older}; give this one another name, or delete it",
             topic.name, topic.cluster
@@ -114,6 +112,12 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
             Plan::Declare(Box::new(Declare { declaration: wanted, drift: None, stale_owner: None, default_mirrors }))
         }
     }
+}
+
+/// Whether the broker has this very topic.
+fn has_it(topic: &CheckedTopic, observed: &Observed) -> bool {
+    let view = observed.link.as_ref().and_then(|link| link.view.as_ref());
+    view.is_some_and(|view| view.declaration.owner.uid == topic.uid)
 }
 
 fn partitions(declaration: &TopicDeclaration) -> u32 {
@@ -255,10 +259,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_topic_that_is_settled_needs_its_finalizer_too() {
-        let topic = topic(SPEC);
-        assert!(next(&topic, &observed(Some(topic_view(&topic)))).needs_finalizer());
-        assert!(!next(&topic, &Observed::default()).needs_finalizer());
+    async fn a_topic_that_the_broker_has_needs_its_finalizer_whatever_is_in_the_way() {
+        let (fits, too_many) = (topic(SPEC), topic("{cluster: orders, mirrors: 5}"));
+        let needs = |topic: &CheckedTopic, observed: &Observed| next(topic, observed).needs_finalizer(topic, observed);
+        assert!(needs(&fits, &observed(None)));
+        assert!(needs(&fits, &observed(Some(topic_view(&fits)))));
+        assert!(needs(&too_many, &observed(Some(topic_view(&too_many)))));
+        assert!(!needs(&too_many, &observed(None)));
+        assert!(!needs(&fits, &Observed::default()));
     }
 
     #[tokio::test]

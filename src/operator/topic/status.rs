@@ -61,6 +61,13 @@ pub(crate) async fn publish(
     Ok(settled)
 }
 
+/// Whether a broker was ever seen to have the topic. That stays in the status, also where none answers, or the spec cannot be.
+/// During a pause it may have been another's of that name: a removal takes nothing of that.
+pub(super) fn tells_of_a_topic(resource: &Topic) -> bool {
+    let tells = |it: &TopicStatus| it.messages.is_some() || !it.queues.is_empty() || !it.partitions.is_empty();
+    resource.status.as_ref().is_some_and(tells)
+}
+
 /// Whether a broker says something of a topic that it did not say before, or its status does not.
 pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, now: Option<&TopicView>) -> bool {
     let (before, now) = match (before, now) {

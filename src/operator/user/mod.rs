@@ -48,6 +48,10 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
     if resource.metadata.deletion_timestamp.is_some() {
         return let_go(&resource, context).await;
     }
+    let is_held = finalizers::has(&resource, USER_FINALIZER);
+    if !is_held && status::tells_of_a_user(&resource) {
+        return hold(&resource, context).await;
+    }
     let user = match CheckedUser::check(&resource) {
         Ok(user) => user,
         Err(invalid) => {
@@ -59,10 +63,8 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
     let Some((plan, refusal)) = bind(&resource, &user, &observed, context).await? else {
         return Ok(Step::Done(Action::requeue(AT_ONCE)));
     };
-    if plan.needs_finalizer() && !finalizers::has(&resource, USER_FINALIZER) {
-        // Before anything is made in the broker, and again after `kubectl replace`: else a resource could go and leave it behind.
-        finalizers::add(&resource, USER_FINALIZER, context).await?;
-        return Ok(Step::Done(Action::requeue(AT_ONCE)));
+    if !is_held && plan.needs_finalizer(&user, &observed) {
+        return hold(&resource, context).await;
     }
     let outcome = apply::carry_out(&resource, &user, &observed, plan, context).await;
     let settled = status::publish(&resource, Some(&user), &outcome, context).await?;
@@ -70,6 +72,13 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
         return Err(error);
     }
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })
+}
+
+/// Adds the finalizer: before anything is made in the broker, and again after `kubectl replace`, whatever else is in the way. Else
+/// a resource could go and leave its user behind.
+async fn hold(resource: &User, context: &Context) -> Result<Step, ReconcileError> {
+    finalizers::add(resource, USER_FINALIZER, context).await?;
+    Ok(Step::Done(Action::requeue(AT_ONCE)))
 }
 
 /// Writes the Secret for clients where that is due, and gives nothing then. Else gives what is to be done, and why that Secret
@@ -100,6 +109,9 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     let rest = Step::Done(Action::requeue(SLOW));
     let Some(user) = without_permissions(resource) else { return Ok(rest) };
     let observed = dereference::read(&user, context).await?;
+    if plan::has_it(&user, &observed) && !finalizers::has(resource, USER_FINALIZER) {
+        return hold(resource, context).await;
+    }
     let Some(user) = plan::as_permitted(&user, &observed) else {
         let is_silent = matches!(observed.cluster, ClusterState::Formed(_)) && observed.link.is_none();
         return Ok(if is_silent { Step::Waits } else { rest });

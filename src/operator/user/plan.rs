@@ -58,8 +58,8 @@ pub(crate) enum Plan {
 
 impl Plan {
     /// Whether the resource must not go without the brokers being told.
-    pub(crate) fn needs_finalizer(&self) -> bool {
-        matches!(self, Self::Declare(_) | Self::Settled)
+    pub(crate) fn needs_finalizer(&self, user: &CheckedUser, observed: &Observed) -> bool {
+        matches!(self, Self::Declare(_)) || has_it(user, observed)
     }
 
     /// Whether there is nothing more to do. What a pause holds back is looked at again soon: the watch that tells of its end may

@@ -38,6 +38,12 @@ pub(crate) async fn publish(
     Ok(settled)
 }
 
+/// Whether a broker was ever seen to have the user as it was asked for. That stays in the status, also where none answers, or the
+/// spec cannot be.
+pub(super) fn tells_of_a_user(resource: &User) -> bool {
+    resource.status.as_ref().is_some_and(|status| status.binding.is_some())
+}
+
 fn of(resource: &User, user: Option<&CheckedUser>, plan: &Plan) -> UserStatus {
     let before = resource.status.clone().unwrap_or_default();
     let generation = resource.metadata.generation;

@@ -50,10 +50,15 @@ async fn a_user_is_declared_and_then_left_alone() {
 }
 
 #[tokio::test]
-async fn a_user_that_is_settled_needs_its_finalizer_too() {
+async fn a_user_that_the_broker_has_needs_its_finalizer_whatever_is_in_the_way() {
     let user = user(SPEC);
-    assert!(next(&user, &observed(SPEC, Some(view(&user)))).needs_finalizer());
-    assert!(!next(&user, &Observed::default()).needs_finalizer());
+    let needs = |observed: &Observed| next(&user, observed).needs_finalizer(&user, observed);
+    let without_password = |view| Observed { password: Some(Err("it is gone".to_owned())), ..observed(SPEC, view) };
+    assert!(needs(&observed(SPEC, None)));
+    assert!(needs(&observed(SPEC, Some(view(&user)))));
+    assert!(needs(&without_password(Some(view(&user)))));
+    assert!(!needs(&without_password(None)));
+    assert!(!needs(&Observed::default()));
 }
 
 #[tokio::test]
