@@ -219,7 +219,7 @@ fn is_hopeless(observed: &Observed, ordinal: u32) -> bool {
 
 /// Whether no broker serves, none is being restarted, and those answer that have what the spec asks for: without a majority they
 /// can do no more. One whose machine is away says nothing of that, and may neither stop nor answer ever.
-fn stands_still(observed: &Observed) -> bool {
+pub(super) fn stands_still(observed: &Observed) -> bool {
     let is_away = |ordinal: u32| machines::is_away(observed, ordinal);
     !observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal))
         && observed.pods.iter().all(|(ordinal, pod)| is_away(*ordinal) || pod.metadata.deletion_timestamp.is_none())

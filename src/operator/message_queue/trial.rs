@@ -130,7 +130,9 @@ pub(crate) fn next(
     }
     // Who is replaced is to get it; and where nobody serves there is no majority to be kept, but one to be had.
     let is_given = matches!(restart, Restart::Replace(_) | Restart::Ask(_));
-    let protects = is_tried || observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
+    // Where the others are refused as they were, the one that tries it would stay alone, and never serve.
+    let stays_alone = why_refused(observed).is_some() && restart::stands_still(observed);
+    let protects = (is_tried && !stays_alone) || observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
     let goes_on = is_tried && are_all_made_anew(observed, is_given);
     let waits = awaits_its_time(observed, gate, is_tried);
     let tried = (((has_begun || waits) && !is_given && protects) || goes_on).then(|| revision.to_owned());

@@ -90,6 +90,32 @@ fn a_pod_that_is_refused_as_it_was_gets_what_is_new_though_no_broker_behind_it_i
 }
 
 #[test]
+fn pods_that_are_refused_as_they_were_get_what_is_new_where_the_one_that_tries_it_answers_and_is_alone() {
+    for (refusal, answers, image) in [
+        (Some(DENIED), true, "ferrymq:2"),
+        (Some(DENIED), false, "ferrymq:1"),
+        (Some("pvc data-orders-1 is being deleted"), true, "ferrymq:1"),
+        (None, true, "ferrymq:1"),
+    ] {
+        let mut observed = just_asked_for(NEWER);
+        with_pods(&mut observed, ["new", "old", "old"], Some(&json!({})));
+        carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
+        assert_eq!(image_of_set(&observed), Some("ferrymq:1"));
+        observed.pods.retain(|ordinal, _| *ordinal == 0);
+        observed.brokers.clear();
+        observed.view = None;
+        observed.pod_refusal = refusal.map(str::to_owned);
+        if answers {
+            starting_since("11:59:00", 0, &mut observed);
+        }
+        for _ in 0..2 {
+            carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
+            assert_eq!(image_of_set(&observed), Some(image), "{refusal:?}, {answers}");
+        }
+    }
+}
+
+#[test]
 fn no_broker_is_to_be_stopped_whose_deleted_claim_would_stay() {
     for (finalizer, goes) in [("kubernetes.io/pvc-protection", true), ("example.com/snapshot", false)] {
         let mut observed = serving();
