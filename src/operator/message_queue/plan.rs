@@ -348,7 +348,8 @@ fn yet_to_restart(cluster: &Cluster, observed: &Observed) -> Vec<u32> {
 
 /// Whether what pods are made of now does not run: Kubernetes says so, or it has not got on for long.
 fn does_not_run(observed: &Observed, overdue: bool, now: Timestamp) -> bool {
-    trouble::is_of_template(observed) || (overdue && trouble::none_gets_on(observed, now))
+    trouble::is_of_template(observed)
+        || (overdue && (trouble::none_gets_on(observed, now) || trouble::is_long_refused(observed, now)))
 }
 
 /// Whether brokers have yet to restore something that the spec does not speak of any more, as they say, or said last;

@@ -14,7 +14,7 @@ use crate::{
         machines,
         recipe::{Recipe, image},
         restart::{self, Restart, revision_of, serves_clients},
-        trouble::shortened,
+        trouble::{is_long_refused, shortened},
         update::Gate,
     },
     names::{INPUT_ANNOTATION, TRIED_ANNOTATION},
@@ -130,8 +130,9 @@ pub(crate) fn next(
     }
     // Who is replaced is to get it; and where nobody serves there is no majority to be kept, but one to be had.
     let is_given = matches!(restart, Restart::Replace(_) | Restart::Ask(_));
-    // Where the others are refused as they were, the one that tries it would stay alone, and never serve.
-    let stays_alone = why_refused(observed).is_some() && restart::stands_still(observed);
+    // Where the others are refused as they were, the one that tries it would stay alone, and never serve. Not at once: a webhook
+    // that is away for a moment refuses them too, and they would come back with what may hang.
+    let stays_alone = is_long_refused(observed, now) && restart::stands_still(observed);
     let protects = (is_tried && !stays_alone) || observed.pods.keys().any(|ordinal| serves_clients(observed, *ordinal));
     let goes_on = is_tried && are_all_made_anew(observed, is_given);
     let waits = awaits_its_time(observed, gate, is_tried);
@@ -158,7 +159,7 @@ fn are_all_made_anew(observed: &Observed, is_given: bool) -> bool {
 }
 
 /// Why a pod is not made, where that may be for what it is made of.
-fn why_refused(observed: &Observed) -> Option<&str> {
+pub(super) fn why_refused(observed: &Observed) -> Option<&str> {
     observed.pod_refusal.as_deref().filter(|why| !why.contains(CLAIM_GOES))
 }
 

@@ -9,8 +9,16 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
-        archive_claims::no_start, batches, broker_reads::broker_container, dereference::Observed, machines, majority,
-        plan::COMES_BACK_WITHIN, restart, scale::is_emptied, trial::CLAIM_GOES, volumes::is_bound,
+        archive_claims::no_start,
+        batches,
+        broker_reads::broker_container,
+        dereference::Observed,
+        machines, majority,
+        plan::COMES_BACK_WITHIN,
+        restart,
+        scale::is_emptied,
+        trial::{CLAIM_GOES, why_refused},
+        volumes::is_bound,
     },
     names,
 };
@@ -99,6 +107,16 @@ pub(crate) fn none_gets_on(observed: &Observed, now: Timestamp) -> bool {
         && made_of_it.all(|(ordinal, pod)| {
             is_long_unready(observed, pod, now) && !restart::serves_clients(observed, ordinal) && !is_away(ordinal)
         })
+}
+
+/// Whether pods are refused, and no broker has served for long. There may be no pod to tell that by, so the status does.
+pub(crate) fn is_long_refused(observed: &Observed, now: Timestamp) -> bool {
+    why_refused(observed).is_some()
+        && none_serves_since(observed).is_some_and(|began| now.duration_since(began) > COMES_BACK_WITHIN)
+        && observed
+            .pods
+            .iter()
+            .all(|(ordinal, pod)| is_long_unready(observed, pod, now) && !restart::serves_clients(observed, *ordinal))
 }
 
 /// Why nobody is to be told to stop this broker: it would get no new pod, or one that does not start.

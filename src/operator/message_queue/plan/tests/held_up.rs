@@ -1,7 +1,7 @@
 //! A pod cannot be made, and Kubernetes makes none of the batches behind it.
 
 use super::{
-    trials::{DENIED, image_of_set, just_asked_for, no_image, overdue_of, starting_since},
+    trials::{DENIED, image_of_set, just_asked_for, no_image, overdue_of, said_since, starting_since},
     *,
 };
 use crate::message_queue::{act::Done, claim_users::ClaimUser, verdict::judge};
@@ -83,6 +83,8 @@ fn a_pod_that_is_refused_as_it_was_gets_what_is_new_though_no_broker_behind_it_i
     observed.brokers.remove(&1);
     lose_first_pod(&mut observed);
     observed.pod_refusal = Some(DENIED.to_owned());
+    // Not for long, or it would get that whoever is to be replaced.
+    said_since("11:59:00", "False", &mut observed);
     let plan = overdue_of(NEWER, &observed);
     assert!(matches!(&plan.restart, Restart::Wait(why) if why.contains(WAITS)), "{:?}", plan.restart);
     carry_out(NEWER, &plan, &mut observed);
@@ -90,12 +92,13 @@ fn a_pod_that_is_refused_as_it_was_gets_what_is_new_though_no_broker_behind_it_i
 }
 
 #[test]
-fn pods_that_are_refused_as_they_were_get_what_is_new_where_the_one_that_tries_it_answers_and_is_alone() {
-    for (refusal, answers, image) in [
-        (Some(DENIED), true, "ferrymq:2"),
-        (Some(DENIED), false, "ferrymq:1"),
-        (Some("pvc data-orders-1 is being deleted"), true, "ferrymq:1"),
-        (None, true, "ferrymq:1"),
+fn pods_that_are_refused_as_they_were_get_what_is_new_where_the_one_that_tries_it_answers_and_is_long_alone() {
+    for (refusal, since, answers, image) in [
+        (Some(DENIED), "11:00:00", true, "ferrymq:2"),
+        (Some(DENIED), "11:55:00", true, "ferrymq:1"),
+        (Some(DENIED), "11:00:00", false, "ferrymq:1"),
+        (Some("pvc data-orders-1 is being deleted"), "11:00:00", true, "ferrymq:1"),
+        (None, "11:00:00", true, "ferrymq:1"),
     ] {
         let mut observed = just_asked_for(NEWER);
         with_pods(&mut observed, ["new", "old", "old"], Some(&json!({})));
@@ -105,13 +108,39 @@ fn pods_that_are_refused_as_they_were_get_what_is_new_where_the_one_that_tries_i
         observed.brokers.clear();
         observed.view = None;
         observed.pod_refusal = refusal.map(str::to_owned);
-        if answers {
-            starting_since("11:59:00", 0, &mut observed);
+        said_since(since, "False", &mut observed);
+        starting_since("11:00:00", 0, &mut observed);
+        if !answers {
+            observed.brokers.clear();
         }
         for _ in 0..2 {
             carry_out(NEWER, &next_of(NEWER, &observed, "ferrymq:1"), &mut observed);
-            assert_eq!(image_of_set(&observed), Some(image), "{refusal:?}, {answers}");
+            assert_eq!(image_of_set(&observed), Some(image), "{refusal:?} since {since}, {answers}");
         }
+    }
+}
+
+#[test]
+fn no_spec_waits_for_approval_where_pods_are_refused_and_none_has_served_for_long() {
+    let gate_of = |observed: &Observed| overdue_of(MANUAL, observed).update.unwrap().gate;
+    let mut observed = serving();
+    lose_first_pod(&mut observed);
+    observed.pod_refusal = Some(DENIED.to_owned());
+    said_since("11:00:00", "False", &mut observed);
+    assert_eq!(gate_of(&observed), Gate::Approval, "two serve, which the status has yet to say");
+
+    observed.pods.clear();
+    observed.brokers.clear();
+    observed.view = None;
+    for (refusal, since, expected) in [
+        (Some(DENIED), "11:00:00", Gate::Open),
+        (Some(DENIED), "11:55:00", Gate::Approval),
+        (Some("pvc data-orders-0 is being deleted"), "11:00:00", Gate::Approval),
+        (None, "11:00:00", Gate::Approval),
+    ] {
+        observed.pod_refusal = refusal.map(str::to_owned);
+        said_since(since, "False", &mut observed);
+        assert_eq!(gate_of(&observed), expected, "{refusal:?} since {since}");
     }
 }
 

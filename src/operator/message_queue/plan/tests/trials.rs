@@ -391,7 +391,7 @@ fn made_anew_at(time: &str, ordinal: u32, observed: &mut Observed) {
 }
 
 /// The status has said so of `Serving` since this time of day.
-fn said_since(time: &str, serving: &str, observed: &mut Observed) {
+pub(super) fn said_since(time: &str, serving: &str, observed: &mut Observed) {
     let formation = json!({"clusterId": "c", "time": "2026-11-01T12:00:00Z", "complete": true});
     let serving = json!({"type": "Serving", "status": serving, "reason": "", "message": "",
         "lastTransitionTime": format!("2026-11-22T{time}Z")});
