@@ -26,7 +26,13 @@ fn resident_in(statm: &str, page_bytes: u64) -> Option<u64> {
 
 /// Bytes of memory beyond which publishers wait.
 pub(crate) fn high_water(configuration: &Configuration) -> u64 {
-    configuration.memory_high_water_bytes.unwrap_or_else(default_high_water)
+    high_water_within(configuration.memory_high_water_bytes, available())
+}
+
+/// A mark that the broker would be killed before it reaches is as none: a `LimitRange` may give a limit that the spec does not show.
+fn high_water_within(asked: Option<u64>, available: Option<u64>) -> u64 {
+    let reachable = asked.filter(|asked| available.is_none_or(|available| *asked < available));
+    reachable.unwrap_or_else(|| share_of(available.unwrap_or(UNKNOWN)))
 }
 
 /// How many threads are to serve in a broker: one for each core, or as many as `TOKIO_WORKER_THREADS` says; but beyond two, only
@@ -43,11 +49,11 @@ fn workers_within(high_water: u64, cores: usize) -> usize {
     usize::try_from(high_water / BYTES_FOR_A_WORKER).unwrap_or(cores).max(2).min(cores)
 }
 
-fn default_high_water() -> u64 {
+/// Bytes of memory that the container has, or the machine.
+fn available() -> Option<u64> {
     let limits = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
     let limits = limits.iter().filter_map(|path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok());
-    let available = limits.chain(total()).min().unwrap_or(UNKNOWN);
-    share_of(available)
+    limits.chain(total()).min()
 }
 
 fn share_of(bytes: u64) -> u64 {
@@ -74,7 +80,15 @@ mod tests {
         assert_eq!(share_of(1000), 600);
         assert_eq!(resident_in("9 3 1 0\n", 4096), Some(8192));
         assert!(used() > 0);
-        assert!(default_high_water() > 0);
+        assert!(high_water_within(None, available()) > 0);
+    }
+
+    #[test]
+    fn a_mark_that_cannot_be_reached_is_as_none() {
+        for (asked, mark) in [(None, 600), (Some(900), 900), (Some(1000), 600), (Some(2000), 600)] {
+            assert_eq!(high_water_within(asked, Some(1000)), mark, "{asked:?}");
+        }
+        assert_eq!(high_water_within(Some(u64::MAX), None), u64::MAX);
     }
 
     #[test]

@@ -161,6 +161,13 @@ async fn open_and_listen(
     let data = configuration.data_directory.clone();
     let disk_bytes = move || disk::used(&data).map(|disk| disk.capacity_bytes);
     let memory_high_water = memory::high_water(&configuration);
+    if let Some(asked) = configuration.memory_high_water_bytes.filter(|asked| *asked > memory_high_water) {
+        tracing::warn!(
+            asked,
+            taken = memory_high_water,
+            "memoryHighWater is not below the memory that there is, and is not heeded; lower it, or raise the limit"
+        );
+    }
     let cluster = &configuration.cluster;
     let archiving = configuration.archive.as_ref().map(|archive| archives::archiving(archive, cluster, disk_bytes()));
     let restore_from = configuration.restore_from.as_ref().map(archives::opener);
