@@ -73,7 +73,7 @@ async fn who_is_cut_off_takes_no_queues_from_clients_of_the_others() {
     in_time(async {
         let mut cluster = Cluster::of(3).await;
         let cut = cluster.with_links().await;
-        let view = cluster.node(0).cluster().await.unwrap();
+        let view = cluster.until_view(0, |view| view.catalogue_leader.is_some()).await;
         let leader = view.nodes.iter().find(|node| Some(node.id) == view.catalogue_leader).unwrap().ordinal as usize;
         let mut owner = cluster.client((leader + 1) % 3).await;
         // One in each shard.
@@ -456,7 +456,13 @@ async fn who_led_until_its_disk_hung_replaces_no_shard_that_went_to_a_new_broker
         }
         client.all_confirmed().await;
         let leads = |ordinal: usize| cluster.node(ordinal).statistics().leads_catalogue;
-        let leader = (0..3).find(|ordinal| leads(*ordinal)).unwrap_or(0);
+        let mut leader = None;
+        until("one leads the catalogue", || {
+            leader = (0..3).find(|ordinal| leads(*ordinal));
+            leader.is_some()
+        })
+        .await;
+        let leader = leader.unwrap();
         disks[leader].hold_syncs();
         cut.send_replace(Some(cluster.ports[leader]));
         until("another one leads", || leads((leader + 1) % 3) || leads((leader + 2) % 3)).await;

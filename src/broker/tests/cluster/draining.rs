@@ -37,6 +37,16 @@ impl Cluster {
         }
     }
 
+    /// What the node `at` decides where it is asked to take one out. It decides nothing while a shard is between two leaders.
+    async fn decided_removal(&self, at: usize, ordinal: u32) -> Result<(), PlacementRefusal> {
+        loop {
+            match self.node(at).remove_node(ordinal).await {
+                Err(PlacementRefusal::Unavailable(_)) => tokio::time::sleep(Duration::from_millis(20)).await,
+                decided => return decided,
+            }
+        }
+    }
+
     /// Bytes of a node's journal.
     fn journal_bytes(&self, ordinal: usize) -> u64 {
         let files = std::fs::read_dir(self.directory.path().join(ordinal.to_string()).join("journal")).unwrap();
@@ -72,7 +82,7 @@ async fn a_node_that_is_emptied_holds_nothing_on_its_disk_and_can_go_and_all_mes
         let mut cluster = Cluster::with_segments(4, 1 << 20).await;
         let publisher = filled(&cluster, 800).await;
         assert_eq!(cluster.node(0).drain(9, true).await, Err(PlacementRefusal::NotFound { ordinal: 9 }));
-        let refused = cluster.node(0).remove_node(3).await.unwrap_err();
+        let refused = cluster.decided_removal(0, 3).await.unwrap_err();
         assert!(refused.to_string().contains("still holds 9 shards"), "{refused}");
 
         let full = cluster.journal_bytes(3);
@@ -88,7 +98,7 @@ async fn a_node_that_is_emptied_holds_nothing_on_its_disk_and_can_go_and_all_mes
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
 
-        cluster.node(0).remove_node(3).await.unwrap();
+        cluster.decided_removal(0, 3).await.unwrap();
         cluster.until_view(0, |view| listed(view, 3).is_none()).await;
         cluster.stop(3).await;
         cluster.all_healthy().await;
@@ -112,8 +122,9 @@ async fn a_node_is_emptied_and_filled_again_while_others_restart_and_nothing_is_
             cluster.stop(1).await;
             cluster.start(1).await;
             cluster.all_serve().await;
-            cluster.all_healthy().await;
-            assert_eq!(cluster.seen(3).await.unwrap().replicas, 9);
+            // It was taken back at another node.
+            cluster.until_view(0, |view| !listed(view, 3).unwrap().draining).await;
+            assert_eq!(listed(&cluster.healthy_view().await, 3).unwrap().replicas, 9);
         }
         assert_eq!(cluster.client(2).await.take_all(&QUEUES, 120).await.len(), 120);
     })
@@ -245,7 +256,7 @@ async fn what_consumers_of_a_node_held_that_leaves_the_cluster_comes_to_others_a
         publish(100).await;
         let held = before.receive(8).await;
         cluster.emptied(3).await;
-        cluster.node(0).remove_node(3).await.unwrap();
+        cluster.decided_removal(0, 3).await.unwrap();
         publish(100).await;
         while cluster.seen(3).await.is_some() {
             publish(4).await;
@@ -285,14 +296,13 @@ async fn of_two_nodes_one_goes_on_alone_once_the_other_has_left() {
         let mut cluster = Cluster::unformed(2, SEGMENT_BYTES, Archives::default()).await;
         cluster.node(0).form(Formation { default_mirrors: 1, ..cluster.formation() }).await.unwrap();
         cluster.all_serve().await;
-        cluster.all_healthy().await;
-        let view = cluster.view(0).await;
+        let view = cluster.healthy_view().await;
         assert_eq!(view.default_mirrors, 1);
         let goes = view.nodes.iter().find(|node| Some(node.id) != view.catalogue_leader).unwrap().ordinal;
         let stays = 1 - goes as usize;
         cluster.node(stays).drain(goes, true).await.unwrap();
         cluster.emptied(goes).await;
-        cluster.node(stays).remove_node(goes).await.unwrap();
+        cluster.decided_removal(stays, goes).await.unwrap();
         // As the operator does: it is stopped as soon as it is not listed.
         cluster.until_view(stays, |view| view.nodes.len() <= 1).await;
         cluster.stop(goes as usize).await;
@@ -474,7 +484,7 @@ async fn publishers_do_not_wait_for_a_broker_that_is_gone() {
         let mut cluster = Cluster::of(4).await;
         cluster.node(0).drain(3, true).await.unwrap();
         cluster.emptied(3).await;
-        cluster.node(0).remove_node(3).await.unwrap();
+        cluster.decided_removal(0, 3).await.unwrap();
         cluster.until_view(0, |view| listed(view, 3).is_none()).await;
         // It still runs, takes too much memory, and says so.
         cluster.memory.store(65 << 20, Ordering::Relaxed);

@@ -191,8 +191,13 @@ impl Cluster {
     }
 
     async fn all_healthy(&self) {
+        self.healthy_view().await;
+    }
+
+    /// Waits for a view in which every shard is healthy. The next one may find a shard between two leaders.
+    async fn healthy_view(&self) -> ClusterView {
         let first = self.nodes.iter().position(Option::is_some).unwrap();
-        self.until_view(first, |view| view.shards.iter().all(ferrymq_broker::ShardView::is_healthy)).await;
+        self.until_view(first, |view| view.shards.iter().all(ferrymq_broker::ShardView::is_healthy)).await
     }
 
     /// Waits until a node has a view of the cluster in which something is so, and gives that.

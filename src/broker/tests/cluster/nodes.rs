@@ -219,6 +219,9 @@ async fn a_node_that_comes_back_in_another_zone_is_known_to_be_there() {
         }
         // Whoever runs the cluster may know better, and a node that knows nothing leaves it at that.
         cluster.node(2).set_zone(1, "c".into()).await.unwrap();
+        while !is_in(&cluster, "c").await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         cluster.stop(1).await;
         cluster.start(1).await;
         cluster.all_serve().await;

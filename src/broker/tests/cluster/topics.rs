@@ -116,6 +116,8 @@ async fn topics_are_told_though_some_of_them_have_queues_that_nobody_leads() {
             let one = Topic { mirrors: Some(1), ..topic(&format!("t{number}"), &[&format!("q{number}")]) };
             cluster.node(0).declare_topic(one, None).await.unwrap();
         }
+        // No shard of the others is still without its first leader.
+        cluster.all_healthy().await;
         cluster.stop(1).await;
         let told = tokio::time::timeout(Duration::from_secs(8), cluster.node(0).topics()).await;
         let topics = told.expect("the operator waits no longer").unwrap().topics;
@@ -132,9 +134,8 @@ async fn a_topic_that_may_go_only_if_it_is_empty_does_not_begin_to_while_a_queue
         cluster.client(0).await.declare("first").await;
         let life = Topic { mirrors: Some(2), ..topic("life", &["first", "second"]) };
         cluster.node(0).declare_topic(life, None).await.unwrap();
-        cluster.all_healthy().await;
+        let view = cluster.healthy_view().await;
         // The first queue with two mirrors is in the first of their shards.
-        let view = cluster.node(0).cluster().await.unwrap();
         let shard = view.shards.iter().find(|shard| shard.placed_on.len() == 2).unwrap();
         let follower = *shard.placed_on.iter().find(|node| Some(**node) != shard.leader).unwrap();
         let follower = usize::try_from(follower - 1).unwrap();
