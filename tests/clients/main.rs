@@ -142,9 +142,13 @@ fn clients_over_tls_know_whom_they_talk_to() {
     let dev = home.start();
     let authority = home.authority().display().to_string();
     dev.wait_for(&format!("clients are to trust {authority}"));
-    for ordinal in [0, 2] {
-        passes(programs::python("tls", &[&home.secure_uri_of(ordinal), &authority]));
-    }
+    // At once: each waits for ten seconds until a handshake that never ends is let go.
+    thread::scope(|threads| {
+        for ordinal in [0, 2] {
+            let (uri, authority) = (home.secure_uri_of(ordinal), &authority);
+            threads.spawn(move || passes(programs::python("tls", &[&uri, authority])));
+        }
+    });
     // The other listener is as it was.
     passes(programs::python("hello", &[&home.uri_of(1)]));
 }
