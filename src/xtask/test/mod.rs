@@ -12,15 +12,21 @@ mod siege;
 mod tally;
 mod unit;
 
-use std::{collections::BTreeMap, process::Command, time::Instant};
+use std::{collections::BTreeMap, process::Command, thread, time::Instant};
 
 use self::tally::Tally;
 use crate::command::{self, command};
+use crate::fuzz::Fuzzer;
+use crate::image::binary;
 use crate::project::Project;
 
 /// Names the tests that `cargo test` does not run by itself. Beside `--tests` or `--all-targets` cargo passes over them.
 pub(crate) const NEEDING: [&str; 8] =
     ["--test", "clients", "--test", "siege", "--test", "import", "--test", "kubernetes"];
+
+/// The tests of whole brokers mostly wait, for elections and for timers: two at a time leave two cores idle for most of the
+/// time. So many run at a time where there are fewer cores; with more, their deadlines would have too little room.
+const WAITING_AT_A_TIME: usize = 4;
 
 /// Which tests to run.
 #[derive(clap::Args)]
@@ -107,14 +113,24 @@ pub(crate) fn run(project: &Project, options: &Options) -> anyhow::Result<()> {
 }
 
 /// Builds the tests of all kinds beforehand: those that need something at once, as each of them alone would leave a core
-/// without work for most of the time. What cannot be built is told by its kind.
+/// without work for most of the time. So does a large crate, which is why the release binary is built beside the rest: cargo
+/// locks the folder of each profile by itself. No test runs meanwhile. What cannot be built is told by its kind.
 fn build(project: &Project) {
-    for targets in [&["--tests"][..], &NEEDING] {
-        let mut build = command(&project.root, "cargo", &["test", "--quiet", "--locked", "--workspace", "--no-run"]);
-        if let Err(error) = command::run(build.args(targets)) {
+    let tell = |built: anyhow::Result<()>| {
+        if let Err(error) = built {
             println!("test: {error:#}");
         }
-    }
+    };
+    let started = Instant::now();
+    thread::scope(|scope| {
+        scope.spawn(|| tell(binary::build(project).map(drop)));
+        for targets in [&["--tests"][..], &NEEDING] {
+            let arguments = ["test", "--quiet", "--locked", "--workspace", "--no-run"];
+            tell(command::run(command(&project.root, "cargo", &arguments).args(targets)));
+        }
+        tell(Fuzzer::build(project).map(drop));
+    });
+    println!("test: building took {} s", started.elapsed().as_secs());
 }
 
 /// The tests of one target, also those that are not run without what they need. The whole workspace is named, as for the unit
@@ -131,7 +147,40 @@ fn target(project: &Project, name: &str) -> Command {
 /// use unstable options, by a variable that cargo must not see: it would build everything anew.
 fn tests(project: &Project, targets: &[&str]) -> Command {
     let mut tests = command(&project.root, "cargo", &["test", "--quiet", "--locked", "--workspace", "--no-fail-fast"]);
-    tests.args(["--config", "target.'cfg(all())'.runner = ['env', 'RUSTC_BOOTSTRAP=1']"]).args(targets);
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let runner = format!("target.'cfg(all())'.runner = ['sh', '-c', '{}']", starter(cores));
+    tests.args(["--config", &runner]).args(targets);
     tests.args(["--", "--format", "pretty", "-Z", "unstable-options", "--report-time"]);
     tests
+}
+
+/// What starts a program of tests, for a shell that has it as `$0`. Cargo gives all of them the same arguments, and only the
+/// broker's `cluster` is to have more threads than there are cores. Who sets `RUST_TEST_THREADS` has the last word.
+fn starter(cores: usize) -> String {
+    let threads = WAITING_AT_A_TIME.min(2 * cores).max(cores);
+    let more = format!(r#"export RUST_TEST_THREADS="${{RUST_TEST_THREADS:-{threads}}}""#);
+    format!(r#"case "${{0##*/}}" in cluster-*) {more};; esac; exec env RUSTC_BOOTSTRAP=1 "$0" "$@""#)
+}
+
+#[cfg(test)]
+mod starting {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn only_the_tests_of_whole_brokers_have_more_threads_than_there_are_cores() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["cluster-1f", "seeds-1f"] {
+            symlink("/bin/sh", folder.path().join(name)).unwrap();
+        }
+        let told = |name: &str, cores: usize| {
+            let mut shell = Command::new("sh");
+            shell.args(["-c", &starter(cores)]).arg(folder.path().join(name)).env_remove("RUST_TEST_THREADS");
+            let output = shell.args(["-c", "echo $RUSTC_BOOTSTRAP $RUST_TEST_THREADS"]).output().unwrap();
+            String::from_utf8(output.stdout).unwrap()
+        };
+        assert_eq!([1, 2, 8].map(|cores| told("cluster-1f", cores)), ["1 2\n", "1 4\n", "1 8\n"]);
+        assert_eq!(told("seeds-1f", 2), "1\n");
+    }
 }
