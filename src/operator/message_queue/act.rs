@@ -25,7 +25,7 @@ use crate::{
         machines::{self, LostVolume, Machine, MachineState},
         plan::Plan,
         reclaim,
-        restart::Restart,
+        restart::{Restart, left_for_later},
         scale::Step,
         scaling, second_owner,
         trouble::Trouble,
@@ -376,7 +376,12 @@ async fn restart(
     match &plan.restart {
         Restart::None | Restart::Hold => Ok(()),
         Restart::Wait(why) => {
-            done.restart_waits = Some(why.clone());
+            let held = left_for_later(observed).into_iter().find_map(|ordinal| {
+                let pod = observed.pods.get(&ordinal)?;
+                let machine = pod.spec.as_ref()?.node_name.as_deref()?;
+                Some(format!("{why}; {} is passed over, as {}", pod.name_any(), why_kept_on(machine)))
+            });
+            done.restart_waits = held.or_else(|| Some(why.clone()));
             Ok(())
         }
         Restart::Replace(ordinal) => {
@@ -402,6 +407,14 @@ async fn restart(
             }
         }
     }
+}
+
+/// Why a pod is not deleted from a machine that may be being emptied, as part of a sentence.
+fn why_kept_on(machine: &str) -> String {
+    format!(
+        "its machine {machine} is cordoned or being emptied, and could take along what no majority of the others has; \
+         call the drain off, and then: kubectl uncordon {machine}"
+    )
 }
 
 async fn safe_to_stop(observed: &Observed, ordinal: u32) -> Result<ferrymq_admin_api::Safety, ReconcileError> {
@@ -466,10 +479,7 @@ async fn replace(
         Ok(Some(said)) => {
             // One that is ready waits for its budget on any machine: no drain is to be called off for that.
             let why = match drained.filter(|_| is_shut || !is_ready(pod)) {
-                Some(machine) => format!(
-                    "its machine {machine} is cordoned or being emptied, and could take along what no majority of the \
-                     others has; call the drain off, and then: kubectl uncordon {machine}"
-                ),
+                Some(machine) => why_kept_on(&machine),
                 None => format!("no broker may be evicted now: {said}"),
             };
             done.restart_waits = Some(format!("{name} is to be restarted, and waits, as {why}"));

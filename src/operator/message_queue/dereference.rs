@@ -88,6 +88,8 @@ pub(crate) struct Observed {
     pub(crate) machines: BTreeMap<u32, Machine>,
     /// Volumes that lay on machines that are gone, by ordinal.
     pub(crate) lost_volumes: BTreeMap<u32, OnLostMachine>,
+    /// Brokers that are not ready, and whose machines are cordoned or being emptied.
+    pub(crate) drained: BTreeSet<u32>,
     /// A broker's volume lies on a machine, and can go with it; or it is not known of one.
     pub(crate) volumes_on_machines: bool,
     /// Brokers that do not know the operator's token.
@@ -256,7 +258,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
     let unusable_claims = archive_claims::read(context, resource, stateful_set.as_ref()).await;
     let zones = zones(context, resource, &pods).await;
     let addresses = addresses(context, resource, &pods).await;
-    let (machines, lost_volumes) = machines(context, &pods, &claims).await;
+    let (machines, lost_volumes, drained) = machines(context, &pods, &claims).await;
     let volumes_on_machines = may_lie_on_machines(context, &uid, &claims).await;
     let mut observed = Observed {
         resource: Some(current),
@@ -275,6 +277,7 @@ async fn kubernetes(resource: &MessageQueue, context: &Context) -> Result<Observ
         addresses,
         machines,
         lost_volumes,
+        drained,
         volumes_on_machines,
         lost_authorities,
         ..Observed::default()

@@ -1,7 +1,7 @@
 //! What the API server has of the machines that brokers are on, and of volumes that lie on machines: part of the reads of a
 //! reconcile.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_api::MessageQueue;
 use futures::future::join_all;
@@ -61,20 +61,20 @@ pub(crate) async fn addresses(
     join_all(reads).await.into_iter().flatten().collect()
 }
 
-/// Machines that are not as they should be, and volumes that went with theirs. Asked for only where pods are not ready; what
-/// cannot be read is not known, and nothing is done by it.
+/// Machines that are not as they should be, volumes that went with theirs, and brokers whose machines may be being emptied. Asked
+/// for only where pods are not ready; what cannot be read is not known, and nothing is done by it.
 pub(crate) async fn machines(
     context: &Context,
     pods: &BTreeMap<u32, Pod>,
     claims: &BTreeMap<u32, PersistentVolumeClaim>,
-) -> (BTreeMap<u32, Machine>, BTreeMap<u32, OnLostMachine>) {
+) -> (BTreeMap<u32, Machine>, BTreeMap<u32, OnLostMachine>, BTreeSet<u32>) {
     let troubled = || pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some() || !is_ready(pod));
     let machines = troubled().filter_map(|(ordinal, pod)| {
         let name = pod.spec.as_ref()?.node_name.clone()?;
         Some(async move {
             let node = Api::<Node>::all(context.client.clone()).get_opt(&name).await.ok()?;
             let state = machines::state(node.as_ref());
-            (state != MachineState::Answers).then_some((*ordinal, Machine { name, state }))
+            Some((*ordinal, Machine { name, state }, node.as_ref().is_some_and(machines::may_be_drained)))
         })
     });
     let lost = troubled().filter_map(|(ordinal, pod)| {
@@ -86,7 +86,16 @@ pub(crate) async fn machines(
         })
     });
     let (machines, lost) = futures::join!(join_all(machines), join_all(lost));
-    (machines.into_iter().flatten().collect(), lost.into_iter().flatten().collect())
+    let (mut unwell, mut drained) = (BTreeMap::new(), BTreeSet::new());
+    for (ordinal, machine, is_drained) in machines.into_iter().flatten() {
+        if is_drained {
+            drained.insert(ordinal);
+        }
+        if machine.state != MachineState::Answers {
+            unwell.insert(ordinal, machine);
+        }
+    }
+    (unwell, lost.into_iter().flatten().collect(), drained)
 }
 
 /// The machine of a broker, where a drain may wait for its pod, and what only this broker has may go with that machine. Read at the

@@ -106,6 +106,8 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
             name(ordinal)
         ));
     }
+    let held = left_for_later(observed);
+    outdated.retain(|ordinal| !held.contains(ordinal));
     if let Some(ordinal) = outdated.iter().copied().find(|ordinal| is_hopeless(observed, *ordinal)) {
         return Restart::Replace(ordinal);
     }
@@ -185,6 +187,17 @@ pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
     };
     let view = observed.current_view();
     loses_volume(observed, ordinal) && view.is_none_or(is_needed)
+}
+
+/// Brokers that are not deleted while their machines may be being emptied, where others that do not serve are to be restarted too:
+/// those go first, as they may bring back the majority that can do without these. Else such a one has its turn, as it may be evicted.
+pub(super) fn left_for_later(observed: &Observed) -> Vec<u32> {
+    let is_held =
+        |ordinal: u32| observed.drained.contains(&ordinal) && machines::may_take_data_along(observed, ordinal);
+    let mut down = outdated(observed.stateful_set.as_ref(), &observed.pods);
+    down.retain(|ordinal| !serves_clients(observed, *ordinal) && !takes_data_along(observed, *ordinal));
+    let (held, others): (Vec<u32>, Vec<u32>) = down.into_iter().partition(|ordinal| is_held(*ordinal));
+    if others.is_empty() { Vec::new() } else { held }
 }
 
 /// Whether a volume that may hold something goes as soon as its broker stops.
@@ -324,7 +337,10 @@ pub(crate) fn where_none_serves(observed: &Observed, now: Timestamp) -> Option<u
     let outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
     let mut pods = outdated.iter().filter_map(|ordinal| observed.pods.get(ordinal));
     let is_long = pods.all(|pod| trouble::is_long_unready(observed, pod, now));
-    let is_helped = |ordinal: &u32| !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal);
+    let held = left_for_later(observed);
+    let is_helped = |ordinal: &u32| {
+        !machines::is_away(observed, *ordinal) && !takes_data_along(observed, *ordinal) && !held.contains(ordinal)
+    };
     outdated.into_iter().find(is_helped).filter(|_| is_long && stands_still(observed))
 }
 

@@ -278,6 +278,12 @@ fn end_all_brokers(world: &Shared, pause: u64) {
     }
 }
 
+fn drain_machine_of(world: &Shared, name: &str) {
+    let mut world = lock(world);
+    let pod = world.objects.shared(&format!("pods/{name}")).unwrap();
+    world.machines.get_mut(pod["spec"]["nodeName"].as_str().unwrap()).unwrap().drained = true;
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_drain_takes_a_broker_for_not_being_ready_whose_volume_lies_on_its_machine() {
     for is_local in [true, false] {
@@ -306,7 +312,10 @@ async fn no_restart_lets_a_drain_end_that_waits_for_a_broker_which_may_have_the_
         let pod = lock(&world).objects.get(FIRST).cloned().unwrap();
         let machine = pod["spec"]["nodeName"].as_str().unwrap();
         let stays = |world: &World| world.objects.get(FIRST).is_some_and(|now| uid(now) == uid(&pod) && !is_going(now));
-        lock(&world).machines.get_mut(machine).unwrap().drained = true;
+        // No other broker can be restarted either, and bring the majority back.
+        for name in ["orders-0", "orders-1", "orders-2"] {
+            drain_machine_of(&world, name);
+        }
         lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:2"));
         pass(&world, 5 * MINUTE).await;
         until(&world, "its restart is due", |world| {
@@ -319,4 +328,60 @@ async fn no_restart_lets_a_drain_end_that_waits_for_a_broker_which_may_have_the_
         until(&world, "it is restarted", |world| !stays(world)).await;
     })
     .await;
+}
+
+/// Kubernetes says of every broker that it ends again and again.
+fn tell_of_crashes(world: &Shared) {
+    let mut world = lock(world);
+    for (name, _) in world.objects.of("pods") {
+        world.objects.edit(&format!("pods/{name}"), |pod| {
+            pod["status"]["containerStatuses"][0]["ready"] = json!(false);
+            pod["status"]["containerStatuses"][0]["state"] = json!({"waiting": {"reason": "CrashLoopBackOff"}});
+        });
+    }
+}
+
+/// A pod that is deleted does not wait for when its broker would have been started again.
+fn let_deleted_pods_go(world: &Shared) {
+    let mut world = lock(world);
+    let now = world.now();
+    for (_, pod) in world.objects.of("pods").into_iter().filter(|(_, pod)| is_going(pod)) {
+        world.due.insert(uid(&pod).to_owned(), now);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn brokers_get_a_spec_that_was_set_right_though_a_drain_waits_for_another_one() {
+    for (held, they_crash) in [("orders-0", true), ("orders-1", true), ("orders-0", false)] {
+        let world = World::new(1, None);
+        lock(&world).local_volumes = true;
+        let others = |holds: fn(&Value) -> bool| {
+            let pods = lock(&world).objects.of("pods");
+            pods.iter().filter(|(name, pod)| name.as_str() != held && holds(pod)).count()
+        };
+        let stays = || lock(&world).objects.get(&format!("pods/{held}")).is_some_and(|pod| !is_going(pod));
+        under(&world, async {
+            make_cluster(&world, "Retain").await;
+            end_all_brokers(&world, 3_600_000);
+            if they_crash {
+                tell_of_crashes(&world);
+            }
+            pass(&world, MINUTE / 2).await;
+            drain_machine_of(&world, held);
+            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:2"));
+            let mut seconds = 0;
+            while others(|pod| image_of(pod) == "ferrymq:2") < 2 {
+                assert!(seconds < 1_800, "the others wait for {held}; they crash: {they_crash}");
+                assert!(stays(), "the machine of {held} is deleted next");
+                seconds += 1;
+                let_deleted_pods_go(&world);
+                pass(&world, Duration::from_secs(1)).await;
+            }
+            until(&world, "two brokers serve", |world| {
+                world.objects.of("pods").iter().filter(|(_, pod)| is_ready(pod)).count() >= 2
+            })
+            .await;
+        })
+        .await;
+    }
 }

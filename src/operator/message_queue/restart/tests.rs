@@ -32,6 +32,27 @@ fn crash(observed: &mut Observed, ordinal: u32) {
 }
 
 #[test]
+fn one_that_a_drain_waits_for_keeps_no_other_from_being_restarted() {
+    let decided = |observed: &Observed| decide(&three(), observed, Gate::Open, MUCH_LATER);
+    let crashed = |revisions: [&str; 3]| {
+        let mut observed =
+            Observed { volumes_on_machines: true, drained: [0].into(), view: None, ..rolling(revisions) };
+        (0..3).for_each(|ordinal| crash(&mut observed, ordinal));
+        observed
+    };
+    assert_eq!(decided(&crashed(["old"; 3])), Restart::Replace(1));
+    assert_eq!(decided(&Observed { volumes_on_machines: false, ..crashed(["old"; 3]) }), Restart::Replace(0));
+
+    let mut observed = crashed(["old", "new", "old"]);
+    assert!(matches!(decided(&observed), Restart::Wait(_)), "what has not run goes to a second broker");
+    assert_eq!(left_for_later(&observed), [0]);
+    starting(&mut observed, 1);
+    assert_eq!(decided(&observed), Restart::Replace(2));
+    observed.drained.insert(2);
+    assert_eq!(decided(&observed), Restart::Replace(0), "it may be evicted, or the status says why not");
+}
+
+#[test]
 fn an_operator_that_reaches_no_broker_restarts_none() {
     let mut observed = rolling(["old", "old", "old"]);
     observed.view = None;
