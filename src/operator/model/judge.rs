@@ -1,6 +1,6 @@
 //! What must always hold, whatever goes wrong; and what holds when nothing does any more.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_admin_api::Phase;
 use http::Method;
@@ -48,8 +48,8 @@ pub(super) struct Judge {
     retained: Option<u64>,
     /// They stay, whatever becomes of the cluster: it was asked for long enough before.
     stays: bool,
-    /// The cluster whose volumes went with it.
-    ended: Option<String>,
+    /// The clusters whose volumes went with them. One on a machine that is off can outlast the next cluster too.
+    ended: BTreeSet<String>,
     /// The cluster that the status had recorded when its resource was deleted, and when that was.
     deleted: Option<(String, u64)>,
     /// Since when the status says that all serve, and some do not.
@@ -265,7 +265,7 @@ impl World {
     fn is_gone(&self, cluster: &str) -> bool {
         let claims = self.objects.of("persistentvolumeclaims");
         let mut volumes = claims.iter().filter_map(|(_, claim)| claim["spec"]["volumeName"].as_str());
-        self.judge.ended.as_deref() == Some(cluster)
+        self.judge.ended.contains(cluster)
             && volumes.all(|volume| self.brokers.cluster_of(volume).is_none_or(|(of, _)| of.id != cluster))
     }
 
@@ -282,8 +282,7 @@ impl World {
 
     /// A cluster is formed once: never beside another one, nor over what one has left.
     pub(super) fn judge_forming(&mut self, id: &str) {
-        let ended = self.judge.ended.as_deref();
-        let is_another = |old: &str| old != id && Some(old) != ended;
+        let is_another = |old: &str| old != id && !self.judge.ended.contains(old);
         let formed = |disk: &&Disk| disk.formed && disk.place.as_ref().is_some_and(|(old, _)| is_another(old));
         let old = self.brokers.disks.values().filter(formed).count();
         if old > 0 {
@@ -343,7 +342,7 @@ impl World {
             cluster.node_of(*ordinal).is_some_and(|node| stops || !is_whole(node))
         });
         let lost = cluster.shards.iter().filter(|shard| shard.whole.is_empty()).count();
-        if lost > 0 && self.judge.ended.as_ref() != Some(&cluster.id) && self.judge.broken.is_empty() {
+        if lost > 0 && !self.judge.ended.contains(&cluster.id) && self.judge.broken.is_empty() {
             self.broken(format!("{lost} shards are nowhere whole any more"));
         }
     }
@@ -358,7 +357,7 @@ impl World {
         let recorded = self.objects.get(CLUSTER).and_then(|it| it["status"]["formation"]["clusterId"].as_str());
         self.judge.deleted = recorded.map(|id| (id.to_owned(), self.now()));
         if !self.judge.stays {
-            self.judge.ended = self.brokers.clusters.last().map(|cluster| cluster.id.clone());
+            self.judge.ended.extend(self.brokers.clusters.last().map(|cluster| cluster.id.clone()));
         }
     }
 

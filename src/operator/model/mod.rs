@@ -127,6 +127,13 @@ fn whatever_goes_wrong_the_operator_makes_nothing_worse() {
     check(1..4);
 }
 
+/// The schedule deletes two clusters with their volumes and forms a third, while a machine with a volume of the first is off.
+#[test]
+fn a_deleted_volume_that_outlasts_the_next_cluster_is_no_fault_of_the_operator() {
+    const SCHEDULE: u64 = 84_197_855_706_623;
+    check(SCHEDULE..SCHEDULE + 1);
+}
+
 #[test]
 fn nor_does_it_with_seeds_that_nobody_has_tried() {
     let first = first_fresh_seed();
