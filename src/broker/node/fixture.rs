@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use ferrymq_core::{ConsumerId, Identity, VirtualHostName, events};
+use ferrymq_core::{ConsumerId, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events};
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Lane, NodeId, Timing, Transport, TransportError};
@@ -282,5 +282,15 @@ pub(super) fn first_request(node: &Inner, shard: u32) -> impl Fn(u64) -> ShardMa
         let mut machine = ShardMachine::default();
         machine.apply(Moment { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
         machine
+    }
+}
+
+/// A small message for the queue `q`, by the default exchange.
+pub(super) fn message() -> Message {
+    Message {
+        exchange: ExchangeName::default_exchange(),
+        routing_key: RoutingKey::new("q").unwrap(),
+        properties: Properties::default(),
+        body: Bytes::from_static(b"m"),
     }
 }

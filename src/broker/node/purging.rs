@@ -97,15 +97,14 @@ impl Inner {
 mod tests {
     use std::{collections::BTreeSet, sync::Arc};
 
-    use bytes::{Bytes, BytesMut};
-    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
+    use bytes::BytesMut;
     use ferrymq_queue::{CommandWriter, Request, encode_request};
     use ferrymq_replication::{Applied, Machine as _};
     use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::node::fixture::{leader, leader_with, settings, until_put};
+    use crate::node::fixture::{leader, leader_with, message, settings, until_put};
 
     async fn leader_with_message() -> (Arc<Inner>, QueuePlace) {
         let (node, queue, term) = leader().await;
@@ -114,14 +113,8 @@ mod tests {
     }
 
     fn enqueue(node: &Inner, queue: &QueuePlace, term: u64) {
-        let message = Message {
-            exchange: ExchangeName::default_exchange(),
-            routing_key: RoutingKey::new("q").unwrap(),
-            properties: Properties::default(),
-            body: Bytes::from_static(b"m"),
-        };
         let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
-        commands.enqueue(queue.id, &message);
+        commands.enqueue(queue.id, &message());
         encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
         let replica = node.replica(queue.shard).unwrap();
         replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());

@@ -111,10 +111,8 @@ impl Inner {
 mod tests {
     use std::{net::Ipv4Addr, pin::pin, sync::Arc};
 
-    use bytes::{Bytes, BytesMut};
-    use ferrymq_core::{
-        BindingDeclaration, DeliveryId, ExchangeName, Message, Properties, QueueName, Refusal, RoutingKey, Session as _,
-    };
+    use bytes::BytesMut;
+    use ferrymq_core::{BindingDeclaration, DeliveryId, ExchangeName, QueueName, Refusal, RoutingKey, Session as _};
     use ferrymq_queue::{CommandWriter, Request, Window, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::future::join_all;
@@ -125,7 +123,7 @@ mod tests {
         link::Attachment,
         node::{
             Deletion, Only, QueuePlace,
-            fixture::{lead_catalogue, leader_with, session_at, settings, until},
+            fixture::{lead_catalogue, leader_with, message, session_at, settings, until},
         },
         session::Session,
     };
@@ -173,15 +171,9 @@ mod tests {
     /// Gives the queue of a node a message and a consumer, with which it is to go.
     async fn queue_in_use(node: &Inner) -> QueuePlace {
         let queue = node.catalogue(|catalogue| QueuePlace::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap();
-        let message = Message {
-            exchange: ExchangeName::default_exchange(),
-            routing_key: RoutingKey::new("q").unwrap(),
-            properties: Properties::default(),
-            body: Bytes::from_static(b"m"),
-        };
         let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
         commands.create(queue.id);
-        commands.enqueue(queue.id, &message);
+        commands.enqueue(queue.id, &message());
         commands.passing(queue.id);
         encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
         let replica = node.replica(queue.shard).unwrap();
