@@ -19,7 +19,7 @@ use crate::{
     message_queue::{
         asked_size, backups,
         dereference::{Credentials, Observed, is_ready},
-        eviction::{delete, evict, is_for_another},
+        eviction::{delete, evict, is_charged, is_for_another},
         forming::Forming,
         machine_reads::drained_machine,
         machines::{self, LostVolume, Machine, MachineState},
@@ -467,7 +467,8 @@ async fn replace(
     let drained = drained_machine(context, observed, ordinal).await?;
     let may_delete = drained.is_none();
     let is_shut = is_for_another(&resource.name_any(), observed);
-    let taken = match may_delete && is_shut {
+    let is_charged = is_charged(&resource.name_any(), observed, ordinal, Timestamp::now());
+    let taken = match may_delete && (is_shut || is_charged) {
         true => delete(&api, pod).await.map(|()| None),
         false => evict(&api, pod, may_delete).await,
     };

@@ -3,22 +3,39 @@
 //! cluster's PodDisruptionBudget, and lets one go at a time. A pod that is not ready may go always: where the budget keeps such
 //! a one from drains, as its volume could go with its machine, the operator deletes it. Not while a drain may
 //! wait for just that pod, and the others cannot do without its volume.
+//!
+//! An eviction is two writes: the budget is charged, and then the pod is deleted. One that is cut short between them leaves the pod
+//! in the budget's `disruptedPods`, and for two minutes no pod is evicted for that charge, not even this one. The operator then
+//! makes the second write itself.
 
 use k8s_openapi::{
-    api::{core::v1::Pod, policy::v1::Eviction},
+    api::{
+        core::v1::Pod,
+        policy::v1::{Eviction, PodDisruptionBudgetStatus},
+    },
     apimachinery::pkg::apis::meta::v1 as meta,
+    jiff::{SignedDuration, Timestamp},
 };
 use kube::{
     Api, ResourceExt,
     api::{DeleteParams, PostParams, Preconditions},
     core::Status,
 };
+use serde::Deserialize;
 
-use crate::message_queue::{
-    build,
-    dereference::{Observed, is_ready},
-    restart,
+use crate::{
+    message_queue::{
+        build,
+        dereference::{Observed, is_ready},
+        restart,
+    },
+    names,
+    objects::Kind,
 };
+
+/// For how long a budget's charge for a pod is relied on: half of the time after which Kubernetes takes it back, and lets a drain
+/// have another pod (`DeletionTimeout` of its disruption controller).
+const CHARGE_HOLDS: SignedDuration = SignedDuration::from_secs(60);
 
 /// The cause of a refusal by a budget, as `k8s.io/api/policy/v1` has it.
 const BUDGET: &str = "DisruptionBudget";
@@ -31,6 +48,23 @@ const SEVERAL_BUDGETS: &str = "more than one PodDisruptionBudget";
 pub(crate) fn is_for_another(cluster: &str, observed: &Observed) -> bool {
     build::budget(cluster, observed) == Some(0)
         && observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal))
+}
+
+/// Whether the budget was charged for the eviction of a broker's pod, which is still there, and is met without it. Its deletion then
+/// takes nothing more from the budget.
+pub(crate) fn is_charged(cluster: &str, observed: &Observed, ordinal: u32, now: Timestamp) -> bool {
+    let charged = || {
+        let budget = observed.objects.get(&(Kind::PodDisruptionBudget, names::pod_disruption_budget(cluster)))?;
+        let status = PodDisruptionBudgetStatus::deserialize(budget.data.get("status")?).ok()?;
+        let pod = observed.pods.get(&ordinal)?;
+        let since = status.disrupted_pods.as_ref()?.get(&pod.name_any())?;
+        let is_met = status.observed_generation == budget.metadata.generation
+            && status.current_healthy >= status.desired_healthy;
+        // A budget knows pods by their names alone.
+        let is_its_own = pod.creation_timestamp()? <= *since;
+        Some(is_met && is_its_own && now.duration_since(since.0).abs() < CHARGE_HOLDS)
+    };
+    charged().unwrap_or(false)
 }
 
 /// Evicts a pod: this one, and no other of its name. Gives why it stays for now, where its budget does not allow it to go.
@@ -106,10 +140,7 @@ mod tests {
     use tower::{BoxError, service_fn};
 
     use super::*;
-    use crate::{
-        fixture::{rolling, shard, view},
-        objects::Kind,
-    };
+    use crate::fixture::{rolling, shard, view};
 
     /// What becomes of an eviction, and what was asked for, with which body.
     type Evicted = (Result<Option<String>, kube::Error>, Vec<(String, Value)>);
@@ -158,6 +189,31 @@ mod tests {
         let going = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
         observed.claims.insert(2, serde_json::from_value(going).unwrap());
         assert!(is_for_another("orders", &observed));
+    }
+
+    #[test]
+    fn a_charge_is_relied_on_only_while_it_keeps_drains_from_taking_another_pod() {
+        let is_relied_on = |change: &dyn Fn(&mut Value), now: &str| {
+            let mut budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+                "metadata": {"name": "orders", "generation": 4},
+                "status": {"observedGeneration": 4, "disruptionsAllowed": 0, "currentHealthy": 2, "desiredHealthy": 2,
+                    "expectedPods": 3, "disruptedPods": {"orders-1": "2026-11-22T12:00:00Z"}}});
+            change(&mut budget["status"]);
+            let mut observed = rolling(["old"; 3]);
+            let key = (Kind::PodDisruptionBudget, "orders".to_owned());
+            observed.objects.insert(key, serde_json::from_value(budget).unwrap());
+            let now = now.parse().unwrap();
+            assert!(!is_charged("orders", &observed, 0, now), "it is for another pod");
+            is_charged("orders", &observed, 1, now)
+        };
+        let soon = "2026-11-22T12:00:30Z";
+        assert!(is_relied_on(&|_| {}, soon));
+        assert!(!is_relied_on(&|_| {}, "2026-11-22T12:01:00Z"), "it may be taken back before the pod is deleted");
+        assert!(!is_relied_on(&|_| {}, "2026-11-22T11:58:00Z"), "the clocks are too far apart to tell");
+        assert!(!is_relied_on(&|status| status["currentHealthy"] = json!(1), soon), "another one is away");
+        assert!(!is_relied_on(&|status| status["observedGeneration"] = json!(3), soon), "it may be shut by now");
+        let earlier = |status: &mut Value| status["disruptedPods"]["orders-1"] = json!("2026-11-01T11:59:50Z");
+        assert!(!is_relied_on(&earlier, "2026-11-01T12:00:10Z"), "it is for an earlier pod of that name");
     }
 
     #[tokio::test]

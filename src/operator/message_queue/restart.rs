@@ -18,7 +18,7 @@ use kube::ResourceExt;
 use crate::{
     message_queue::{
         dereference::{Observed, is_ready},
-        machines, majority,
+        eviction, machines, majority,
         plan::COMES_BACK_WITHIN,
         scale::is_emptied,
         trial, trouble,
@@ -147,7 +147,9 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
             view.shards.len()
         ));
     }
-    let Some(&ordinal) = in_order(outdated, observed).first() else { return Restart::None };
+    // The budget lets no other one go before it.
+    let charged = outdated.iter().copied().find(|ordinal| eviction::is_charged(&cluster.name, observed, *ordinal, now));
+    let Some(ordinal) = charged.or_else(|| in_order(outdated, observed).first().copied()) else { return Restart::None };
     if can_be_asked(ordinal, view) { Restart::Ask(ordinal) } else { Restart::Replace(ordinal) }
 }
 

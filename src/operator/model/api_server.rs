@@ -111,6 +111,12 @@ async fn answer(world: Shared, life: u64, request: Request<Body>) -> Result<Answ
     }
     let (fate, there, back) = lock(&world).fate(life, &asked);
     sleep(there).await;
+    if asked.part == "eviction" && matches!(fate, Fate::Dies { arrives: false } | Fate::Refused(Refusal(500, _))) {
+        let mut world = lock(&world);
+        if world.charge_budget(&asked.key()).is_ok() {
+            world.tell(format!("the eviction of {} is cut short", asked.key()));
+        }
+    }
     match &fate {
         Fate::Dead => return pending().await,
         Fate::Dies { arrives } if !*arrives || asked.asks("watch") == "true" => {

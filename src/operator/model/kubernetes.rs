@@ -6,6 +6,7 @@ use std::{
 };
 
 use ferrymq_admin_api::Phase;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
@@ -16,6 +17,9 @@ use super::{
 
 /// A machine that is silent for as long as that loses its pods.
 const GIVEN_UP: u64 = 300_000;
+
+/// For how many seconds a budget stays charged for an eviction whose pod does not go.
+const CHARGED_FOR: i64 = 120;
 
 /// Something that pods run on.
 #[derive(Debug, Clone, Default)]
@@ -203,18 +207,32 @@ impl World {
     fn control_budget(&mut self) {
         let replicas = self.objects.get(SET).and_then(|set| set["spec"]["replicas"].as_u64());
         let pods = self.objects.of("pods");
-        let healthy = pods.iter().filter(|(_, pod)| is_ready(pod) && !is_going(pod)).count() as u64;
         self.objects.set_status(BUDGET, |budget| {
+            let staying = || pods.iter().filter(|(_, pod)| !is_going(pod));
+            let mut charged = budget["status"]["disruptedPods"].as_object().cloned().unwrap_or_default();
+            charged.retain(|name, since| {
+                let since: Timestamp = since.as_str().unwrap().parse().unwrap();
+                staying().any(|(other, _)| other == name)
+                    && Timestamp::now().duration_since(since).as_secs() < CHARGED_FOR
+            });
+            let healthy = staying().filter(|(name, pod)| is_ready(pod) && !charged.contains_key(name)).count() as u64;
             let most = budget["spec"]["maxUnavailable"].as_u64().unwrap_or_default();
             let allowed = replicas.map_or(0, |replicas| (healthy + most).saturating_sub(replicas));
             let desired = replicas.unwrap_or_default().saturating_sub(most);
             json!({"observedGeneration": budget["metadata"]["generation"], "disruptionsAllowed": allowed,
-                "currentHealthy": healthy, "desiredHealthy": desired})
+                "currentHealthy": healthy, "desiredHealthy": desired, "expectedPods": replicas.unwrap_or_default(),
+                "disruptedPods": charged})
         });
     }
 
     /// Evicts a pod: one that its budget guards only where that allows it.
     pub(super) fn evict(&mut self, key: &str, options: &Value) -> Result<Value, Refusal> {
+        self.charge_budget(key)?;
+        self.objects.delete(key, options)
+    }
+
+    /// The first of an eviction's two writes, after which it may be cut short.
+    pub(super) fn charge_budget(&mut self, key: &str) -> Result<(), Refusal> {
         let pod = self.objects.get(key);
         if let Some(budget) = self.objects.get(BUDGET).filter(|budget| pod.is_some_and(|pod| guards(budget, pod))) {
             let is_current = budget["status"]["observedGeneration"] == budget["metadata"]["generation"];
@@ -222,9 +240,12 @@ impl World {
             if allowed == 0 {
                 return Err(Refusal(429, "the budget allows no eviction now".to_owned()));
             }
-            self.objects.edit(BUDGET, |budget| budget["status"]["disruptionsAllowed"] = json!(allowed - 1));
+            self.objects.edit(BUDGET, |budget| {
+                budget["status"]["disruptionsAllowed"] = json!(allowed - 1);
+                budget["status"]["disruptedPods"][key.trim_start_matches("pods/")] = now();
+            });
         }
-        self.objects.delete(key, options)
+        Ok(())
     }
 
     /// Whoever empties a machine has its pods evicted, and asks again until none is left. Then it takes pods again.

@@ -1,7 +1,7 @@
 //! Stories that seeds seldom tell: a cluster whose pods are between two StatefulSets, for as long as the next one is refused,
 //! one whose volumes outgrow their StatefulSet, one that is deleted just after it has grown, one that gets another image while
-//! no machine takes who is to help out, one of which a second broker ends while the first tries a bad image, and one that is
-//! drained while no broker is ready.
+//! no machine takes who is to help out, one of which a second broker ends while the first tries a bad image, one that is
+//! drained while no broker is ready, and one with an eviction that was cut short.
 
 use std::time::Duration;
 
@@ -381,6 +381,24 @@ async fn brokers_get_a_spec_that_was_set_right_though_a_drain_waits_for_another_
                 world.objects.of("pods").iter().filter(|(_, pod)| is_ready(pod)).count() >= 2
             })
             .await;
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_eviction_that_was_cut_short_holds_up_no_rollout() {
+    for key in ["pods/orders-0", "pods/orders-1", "pods/orders-2"] {
+        let world = World::new(1, None);
+        under(&world, async {
+            make_cluster(&world, "Retain").await;
+            pass(&world, MINUTE).await;
+            lock(&world).charge_budget(key).unwrap();
+            lock(&world).objects.edit(CLUSTER, |cluster| cluster["spec"]["image"] = json!("ferrymq:2"));
+            pass(&world, MINUTE).await;
+            let is_left = |pod: &Value| image_of(pod) != "ferrymq:2" && !is_going(pod);
+            assert!(!lock(&world).objects.get(key).is_some_and(is_left), "{key} waits for its own eviction");
+            until(&world, "all is as it is asked for", |world| world.unsettled().is_none()).await;
         })
         .await;
     }

@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use ferrymq_api::MessageQueue;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
+use serde_json::json;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -14,6 +17,9 @@ use crate::world::{READY, THREE_BROKERS, TOPIC, World, claim};
 
 /// How long anything may take while the operator is killed again and again.
 const SLOWLY: Duration = Duration::from_secs(180);
+
+/// Less than the two minutes for which a budget stays charged for an eviction that was cut short.
+const BEFORE_THE_BUDGET_FORGETS: Duration = Duration::from_secs(100);
 
 /// How long an operator lives: not long enough for any act, in the end long enough for each of its steps.
 const LIVES: [u64; 8] = [350, 900, 500, 1500, 250, 700, 2500, 400];
@@ -44,8 +50,11 @@ async fn an_operator_that_is_killed_again_and_again_brings_everything_to_its_end
 
     let since = Instant::now();
     traffic.disturb(&["orders-0", "orders-1", "orders-2", "orders-3"]);
+    let first = world.pod("orders-1").await.uid().expect("a pod has a uid");
+    cut_eviction_short(&world, "orders-1");
     let turn = r#"{"spec":{"podTemplate":{"annotations":{"example.com/turn":"1"}},"storage":{"size":"2Gi"}}}"#;
     world.kubectl(&["patch", "mq/orders", "--type=merge", "-p", turn]);
+    world.replaced("orders-1", &first, BEFORE_THE_BUDGET_FORGETS).await;
     world.condition::<MessageQueue>("orders", "UpdateComplete", ("True", "AllUpdated"), SLOWLY).await;
     world.condition::<MessageQueue>("orders", "StorageReady", ("True", "VolumesBound"), SLOWLY).await;
     mortal.told("a roll, and volumes that grow", since);
@@ -63,6 +72,12 @@ async fn an_operator_that_is_killed_again_and_again_brings_everything_to_its_end
     traffic.flowing(200, READY).await;
     let report = traffic.settle().await;
     println!("measured: under an operator that was killed again and again: {report}");
+}
+
+/// Leaves what an eviction leaves whose caller is killed between its two writes, as happens here by chance now and then.
+fn cut_eviction_short(world: &World, pod: &str) {
+    let charge = json!({"status": {"disruptionsAllowed": 0, "disruptedPods": {pod: Timestamp::now().to_string()}}});
+    world.kubectl(&["patch", "pdb/orders", "--subresource=status", "--type=merge", "-p", &charge.to_string()]);
 }
 
 /// An operator that is killed wherever it is, and started again.
