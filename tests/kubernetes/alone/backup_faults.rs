@@ -105,15 +105,15 @@ async fn whatever_the_store_does_no_client_waits_and_nothing_wrong_is_restored()
     let again = World::new("store-faults-restored").await;
     store.throw(Fault::FlipsABit(any));
     again.apply(&format!("{SECRET}---{}", restored("orders", 3, &store.destination(), &of)));
-    let why = refused(&again).await;
+    let why = refused(&again, "not formed yet").await;
     assert!(why.contains("damaged"), "{why}");
     store.throw(Fault::CutsOff(any));
     until("half of something to be read", READY, async || (store.met() > 4).then_some(())).await;
     // Now it is formed, and what its shards are to begin with is wrong.
     store.throw(Fault::FlipsABit(|path| path.contains("/base/") && !path.contains("/shards/0000000000/")));
     until("shards to begin", READY, async || (store.met() > 4).then_some(())).await;
-    let why = refused(&again).await;
-    assert!(why.contains("damaged") && why.contains("shards are restored"), "{why}");
+    let why = refused(&again, "shards are restored").await;
+    assert!(why.contains("damaged"), "{why}");
     store.throw(Fault::None);
     let took = again.wait_ready("messagequeue/orders", READY);
     println!("measured: restored {:.1} s after the last fault, without anybody's help", took.as_secs_f64());
@@ -197,8 +197,9 @@ async fn reached(world: &World) {
     world.condition::<MessageQueue>("orders", "ContinuousArchiving", expected, ARCHIVED).await;
 }
 
-async fn refused(world: &World) -> String {
-    let why = world.condition::<MessageQueue>("orders", "Ready", ("False", "RestoreRefused"), READY).await;
+/// Why the restore is refused at the step that these words tell of: what was said of the step before may still stand.
+async fn refused(world: &World, step: &str) -> String {
+    let why = world.condition_saying::<MessageQueue>("orders", "Ready", ("False", "RestoreRefused"), step, READY).await;
     println!("said: {why}");
     why
 }

@@ -86,7 +86,8 @@ async fn an_operator_that_is_killed_at_any_step_of_a_backup_or_a_restore_is_not_
     let why = again.condition::<MessageQueue>("orders", "Ready", ("False", "Restoring"), STORED).await;
     println!("said: {why}");
     operator = operator.killed(&both);
-    until("shards to be restored", STORED, async || {
+    // The search of the archive comes first: some seventy requests to the slow store, one after the other.
+    until("shards to be restored", 2 * STORED, async || {
         let status = again.cluster().await.status?;
         status.conditions.into_iter().find(|it| it.type_ == "Ready" && it.message.contains("shards are restored"))
     })
