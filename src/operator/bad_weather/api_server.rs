@@ -160,8 +160,8 @@ impl ApiServer {
         let (parts, body) = request.into_parts();
         let (method, path) = (parts.method, parts.uri.path().to_owned());
         let query = parts.uri.query().unwrap_or_default().to_owned();
-        let is_merge =
-            parts.headers.get(http::header::CONTENT_TYPE).is_some_and(|it| it == "application/merge-patch+json");
+        let how = parts.headers.get(http::header::CONTENT_TYPE).and_then(|how| how.to_str().ok());
+        let how = how.unwrap_or_default().to_owned();
         let body = body.collect().await?.to_bytes();
         let weather = {
             let mut state = self.state();
@@ -206,7 +206,7 @@ impl ApiServer {
             Method::GET => self.read(&path),
             Method::DELETE => self.delete(&path),
             _ if query.contains("dryRun=All") => said(&serde_json::from_slice(&body)?),
-            _ => self.write(&method, &path, &body, is_merge),
+            _ => self.write(&method, &path, &body, &how),
         })
     }
 
@@ -235,7 +235,8 @@ impl ApiServer {
         }
     }
 
-    fn write(&self, method: &Method, path: &str, body: &[u8], is_merge: bool) -> Answer {
+    fn write(&self, method: &Method, path: &str, body: &[u8], how: &str) -> Answer {
+        let (is_merge, is_apply) = (how == "application/merge-patch+json", how == "application/apply-patch+yaml");
         let mut state = self.state();
         let mut object: Value = serde_json::from_slice(body).unwrap();
         state.version += 1;
@@ -250,7 +251,13 @@ impl ApiServer {
         if is_merge && there.is_none() {
             return none(path);
         }
-        if (*method == Method::PUT || *method == Method::PATCH && !given.is_null()) && given != version {
+        // Applying makes what is not there whatever version it names, unless it names a uid.
+        let is_conflict = if is_apply && there.is_none() {
+            !object["metadata"]["uid"].is_null()
+        } else {
+            (*method == Method::PUT || *method == Method::PATCH && !given.is_null()) && given != version
+        };
+        if is_conflict {
             return said(&json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "modified"}));
         }
         // Of what comes with a status, the spec is not taken.

@@ -45,6 +45,25 @@ async fn a_password_that_was_changed_since_it_was_read_is_not_put_back() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_password_that_was_deleted_since_it_was_read_is_not_put_back() {
+    let server = ApiServer::new(Weather::Fine);
+    let stores =
+        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+    let (context, _) = Context::new(server.client(), settings(), stores);
+    let name = "orders-user-billing";
+    let path = format!("/api/v1/namespaces/shop/secrets/{name}");
+    let secret =
+        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": {"password": "b2xk"}});
+    let object = Object::new(Kind::Secret, name.to_owned(), &secret).unwrap();
+    assert!(apply::one("shop", &object, None, &context).await.unwrap());
+    let read = server.object(&path).unwrap();
+    server.remove(&path);
+    assert!(apply::one("shop", &object, Some(&read), &context).await.unwrap_err().is_conflict());
+    assert!(!server.has(&path), "whoever knows it goes on logging in");
+    assert!(apply::one("shop", &object, None, &context).await.unwrap(), "it is made once it is seen to be gone");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_name_that_no_secret_can_have_does_not_ask_for_all_of_them() {
     let server = ApiServer::new(Weather::Fine);
     let stores =

@@ -216,13 +216,19 @@ async fn put(
         return Ok(true);
     }
     let mut value = object.value.clone();
-    // A Secret is made of what it held when it was read: a password that somebody has replaced since is not put back.
+    // A Secret is made of what it held when it was read: a password that somebody has replaced or deleted since is not put back.
     // Nor is the owner of the ConfigMap: that it has none is what keeps the volumes after `--cascade=orphan`.
     if matches!(object.kind, Kind::Secret | Kind::ConfigMap)
-        && let Some(version) = there.and_then(|there| there.pointer("/metadata/resourceVersion"))
+        && let Some(read) = there.and_then(|there| there.get("metadata"))
         && let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut)
     {
-        metadata.insert("resourceVersion".to_owned(), version.clone());
+        // Applying makes what is gone whatever version it names, but not where it names a uid. A uid alone will not do for other
+        // kinds: over one that was made anew it is no conflict but invalid, which would stall the cluster.
+        for field in ["resourceVersion", "uid"] {
+            if let Some(as_read) = read.get(field) {
+                metadata.insert(field.to_owned(), as_read.clone());
+            }
+        }
     }
     match api.patch(&object.name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(&value)).await {
         Ok(applied) if object.kind == Kind::Secret => {

@@ -227,8 +227,20 @@ impl Objects {
         Ok(self.put(key, there))
     }
 
-    /// Server-side apply by the one who does: what was applied before and is not any more goes.
+    /// Server-side apply by the one who does: what was applied before and is not any more goes. What is not there is made
+    /// whatever version is named, unless a uid is.
     pub(super) fn apply(&mut self, key: &str, object: Value) -> Result<Value, Refusal> {
+        let (version, meant) = (&object["metadata"]["resourceVersion"], uid(&object));
+        match self.get(key) {
+            None if !meant.is_empty() => return Err(Refusal(409, format!("{key}: uid mismatch"))),
+            Some(there) if !version.is_null() && *version != there["metadata"]["resourceVersion"] => {
+                return Err(modified(key));
+            }
+            Some(there) if !meant.is_empty() && meant != uid(there) => {
+                return Err(Refusal(422, "metadata.uid: Invalid value: field is immutable".to_owned()));
+            }
+            _ => {}
+        }
         let mut there = self.get(key).cloned().unwrap_or_else(|| json!({"metadata": {}}));
         let before = self.applied.get(key).cloned().unwrap_or_default();
         let templates = "/spec/volumeClaimTemplates";
