@@ -68,6 +68,11 @@ impl Handout {
     /// A consumer says that it holds a message, or that it has given it back and does not know whether it is back. Leaves
     /// alone what another one holds.
     pub fn claim(&mut self, queue: &Queue, key: ConsumerKey, holding: Holding, given_back: bool) {
+        // Returns are counted no further, so nothing tells whether it is back, or was handed out again. If it is, nobody would
+        // end this hold; if it is not, it comes once too often at worst.
+        if given_back && holding.returns == u32::MAX {
+            return;
+        }
         self.holdings.confirm(holding, key);
         let is_back = given_back && queue.returns(holding.message) != holding.returns;
         if queue.contains(holding.message) && !is_back && !self.holdings.has(holding.message) {

@@ -187,6 +187,11 @@ impl Queue {
         true
     }
 
+    #[cfg(test)]
+    pub(crate) fn set_returns(&mut self, number: u64, returns: u32) {
+        self.returns.set(number, returns);
+    }
+
     /// Pages whose rows are in memory as they are.
     pub(crate) fn unpacked_pages(&self) -> usize {
         self.runs.unpacked_pages() + self.returns.unpacked_pages()

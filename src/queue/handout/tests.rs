@@ -270,6 +270,38 @@ fn what_is_being_given_back_is_not_handed_out_before_it_is_back() {
     assert_eq!(handed(&mut handout, &queue), [(1, 1)]);
 }
 
+/// A queue whose only message has come back as often as is counted, and that message as it is handed out.
+fn counted_out() -> (Queue, Holding) {
+    let mut queue = queue(1);
+    queue.set_returns(1, u32::MAX);
+    (queue, Holding { message: 1, returns: u32::MAX })
+}
+
+#[test]
+fn what_was_given_back_more_often_than_is_counted_is_ready_at_the_next_leader() {
+    let (mut queue, holding) = counted_out();
+    assert!(queue.count_return(1, holding.returns));
+    let mut handout = Handout::default();
+    handout.claim(&queue, B, holding, true);
+    assert_eq!(handout.ready(&queue), 1);
+    handout.claim(&queue, B, holding, false);
+    assert_eq!(handout.ready(&queue), 0, "who has not given it back keeps it");
+}
+
+#[test]
+fn a_return_that_is_not_counted_does_not_tell_that_the_next_delivery_has_come() {
+    let (mut queue, holding) = counted_out();
+    let mut handout = Handout::default();
+    attach(&mut handout, consumer(A, 1));
+    assert_eq!(handed(&mut handout, &queue), [(1, 1)]);
+    assert!(queue.count_return(1, holding.returns) && handout.returned(holding, 1));
+    // A link loses this, and the answer to the return.
+    assert_eq!(handed(&mut handout, &queue), [(1, 1)]);
+    handout.doubt(1);
+    handout.claim(&queue, A, holding, true);
+    assert_eq!(handout.doubted_on(1).collect::<Vec<_>>(), [(holding, A)]);
+}
+
 #[test]
 fn what_a_lost_node_held_comes_back_when_it_is_returned() {
     let queue = queue(2);
