@@ -25,6 +25,14 @@ pub(crate) fn lost_without<'a>(view: &'a ClusterStatus, away: &[u32]) -> Vec<&'a
     view.shards.iter().filter(is_lost).collect()
 }
 
+/// Whether a shard has no majority without these nodes, however well all others are.
+pub(crate) fn rests_on(shard: &ShardView, nodes: &[u64]) -> bool {
+    sides(shard).iter().any(|voters| {
+        voters.iter().any(|voter| nodes.contains(voter))
+            && beyond_majority(voters, |voter| !nodes.contains(&voter)).is_none()
+    })
+}
+
 /// How many mirrors of a shard may go before it has no majority, where these are there.
 pub(crate) fn spare(shard: &ShardView, is_there: impl Fn(u64) -> bool) -> u64 {
     let sides = sides(shard).iter().map(|voters| beyond_majority(voters, &is_there).unwrap_or_default());

@@ -47,6 +47,7 @@ mod strays;
 mod surplus;
 pub(crate) mod trial;
 pub(crate) mod trouble;
+mod unclaimed;
 mod unformed;
 mod unlabelled;
 mod unnamed_image;

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unformed, volumes},
+    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unclaimed, unformed, volumes},
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -67,7 +67,7 @@ pub(crate) enum Step {
 }
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
-    let mut scale = by_members(cluster, observed);
+    let mut scale = unclaimed::heed(cluster, observed, by_members(cluster, observed));
     // Nothing puts these right later: one that has left is not marked again, and a mark that stays may be a member's.
     if observed.may_view_be_old() && matches!(scale.step, Step::Unmark(_) | Step::Clear(_) | Step::Renew(_)) {
         scale.step = Step::Await("volumes wait until a broker that serves says who belongs to the cluster".to_owned());
