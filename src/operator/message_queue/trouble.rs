@@ -23,6 +23,10 @@ use crate::{
     names,
 };
 
+/// A broker with damage counts as in sync, and ends when it fills another one from that place. Only its metrics tell of it.
+const OTHERS_ARE_SOUND: &str = "the scrubbing of the others has ended a pass and found no fault (the operator does not see \
+                                that: docs/troubleshooting.md, \"Before a volume is given up\")";
+
 /// Something that keeps a broker from running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Trouble {
@@ -207,8 +211,8 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
         None => match batches::keeps_away(cluster, observed, next) {
             Some(why) => format!("so do not stop it now: {why}"),
             None => format!(
-                "which comes back empty and is filled by the others; have it done while every shard is in sync, one broker \
-                 at a time: kubectl delete pod/{first} --namespace {}",
+                "which comes back empty and is filled by the others; have it done while every shard is in sync and \
+                 {OTHERS_ARE_SOUND}, one broker at a time: kubectl delete pod/{first} --namespace {}",
                 cluster.namespace
             ),
         },
@@ -456,6 +460,7 @@ mod tests {
         let trouble = of_going_claims(&cluster, &observed).unwrap();
         assert!(trouble.message.starts_with("somebody deleted data-orders-1, data-orders-2: "), "{}", trouble.message);
         assert!(trouble.message.ends_with("kubectl delete pod/orders-1 --namespace shop"), "{}", trouble.message);
+        assert!(trouble.message.contains(OTHERS_ARE_SOUND), "{}", trouble.message);
         observed.view = Some(view(vec![shard(1, &[2], &[2])]));
         let message = of_going_claims(&cluster, &observed).unwrap().message;
         assert!(message.contains("orders-1 has what no majority") && !message.contains("kubectl delete"), "{message}");
