@@ -267,9 +267,10 @@ fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Strin
     if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
         match no_return(cluster, observed, ordinal) {
             Some(first) => format!("else see to this first: {first}"),
-            None => {
-                format!("else delete the claim and then the pod {pod}, and the broker fetches its data from the others")
-            }
+            None => format!(
+                "else delete the claim and then the pod {pod}, and the broker fetches its data from the others; where it \
+                 still runs, only while the others are in sync in every shard and {OTHERS_ARE_SOUND}, one broker at a time"
+            ),
         }
     } else {
         format!(
@@ -490,6 +491,7 @@ mod tests {
         };
         let message = told(Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])])));
         assert!(message.contains("delete the claim and then the pod orders-1"), "{message}");
+        assert!(message.contains("in sync in every shard") && message.contains(OTHERS_ARE_SOUND), "{message}");
         let (alone, behind) = (shard(1, &[2], &[2]), shard(1, &[1, 2, 3], &[2, 3]));
         for seen in [None, Some(view(vec![alone])), Some(view(vec![behind]))] {
             let message = told(seen);
