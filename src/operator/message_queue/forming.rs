@@ -9,7 +9,7 @@ use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::apis:
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, scale::is_emptied, volumes::is_bound},
+    message_queue::{dereference::Observed, foreign::different_clusters, scale::is_emptied, volumes::is_bound},
     names,
 };
 
@@ -306,43 +306,6 @@ fn occupied(cluster: &Cluster, id: &str) -> String {
         claims.join(" "),
         cluster.namespace
     )
-}
-
-/// Why the brokers, or the record and the brokers, cannot be one cluster.
-fn different_clusters(
-    cluster: &Cluster,
-    recorded: Option<&FormationRecord>,
-    brokers: &BTreeMap<u32, NodeStatus>,
-) -> Option<String> {
-    let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (ordinal, node) in brokers {
-        if let Some(id) = node.cluster_id.as_deref() {
-            holders.entry(id).or_default().push(names::pod(&cluster.name, *ordinal));
-        }
-    }
-    let mut ids: BTreeSet<&str> = holders.keys().copied().collect();
-    ids.extend(recorded.map(|recorded| recorded.cluster_id.as_str()));
-    if ids.len() <= 1 {
-        return None;
-    }
-    let mut parts: Vec<String> = holders
-        .iter()
-        .map(|(id, pods)| {
-            format!("{} {} to cluster {id}", pods.join(", "), if pods.len() == 1 { "belongs" } else { "belong" })
-        })
-        .collect();
-    if let Some(recorded) = recorded {
-        parts.push(format!("this MessageQueue was formed as cluster {}", recorded.cluster_id));
-    }
-    // Where the brokers agree, it may be the record that is of the wrong cluster.
-    let advice = match holders.keys().next().filter(|_| holders.len() == 1) {
-        Some(id) => format!(
-            "to go on with cluster {id}, set storage.reclaimPolicy to Retain, delete this MessageQueue, and make it again \
-             without restoreFrom; else give the brokers the volumes that are theirs"
-        ),
-        None => "give the brokers that are foreign the volumes that are theirs, or empty ones".to_owned(),
-    };
-    Some(format!("{}; {advice}", parts.join("; ")))
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod drills;
 pub(crate) mod endpoints;
 mod event_reads;
 mod eviction;
+mod foreign;
 pub(crate) mod forming;
 mod growth;
 mod machine_reads;
