@@ -16,7 +16,7 @@ use super::{
     Handed, Outlet,
     bodies::{Bodies, detached},
     doubt::Doubt,
-    missed::Missed,
+    missed::{Holders, Missed},
     unread::Unread,
 };
 
@@ -24,7 +24,7 @@ use super::{
 const READ_AHEAD_ENTRIES: usize = 16;
 /// Looks for deserted queues that are put off on end, at most. A hand-over takes two, but there may be no mirror to take the shard,
 /// and clients wait for as long as it is open whether a queue goes.
-const LOOKS_PUT_OFF: u32 = 6;
+pub(super) const LOOKS_PUT_OFF: u32 = 6;
 /// Looks at the disks, a second apart, after which consumers that rest are tried again.
 pub(super) const LOOKS_OF_REST: u32 = 30;
 
@@ -41,6 +41,8 @@ pub(super) struct Lead {
     pub(super) unheard: BTreeMap<NodeId, bool>,
     /// Consumers of nodes that are gone, and may only be cut off.
     pub(super) missed: Missed,
+    /// Of which queues such nodes held messages.
+    pub(super) holders: Holders,
     /// How many looks for deserted queues were put off for nodes that are known to run, since none of them was missed.
     looks_put_off: u32,
     /// Nobody is awaited any more: messages are handed out.
@@ -77,6 +79,7 @@ impl Lead {
             telling: BTreeMap::new(),
             unheard: BTreeMap::new(),
             missed: Missed::default(),
+            holders: Holders::default(),
             looks_put_off: 0,
             has_begun: false,
             is_paused: false,
@@ -118,6 +121,11 @@ impl Lead {
         !self.awaited.is_empty() || !self.unheard.is_empty() || self.missed.may_consume(queue)
     }
 
+    /// Whether what seems to be ready in a queue may be held at such a node, also without a consumer.
+    pub(super) fn may_have_untold_holder(&self, queue: QueueId) -> bool {
+        self.may_have_untold_consumer(queue) || self.holders.may_hold(queue)
+    }
+
     /// A consumer has left a queue, which goes if that was its last. That stays open until all nodes that may have another one
     /// have told who consumes there, or count as having nobody.
     pub(super) fn leave(&mut self, shard: u32, queue: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
@@ -147,6 +155,7 @@ impl Lead {
         self.deserted.clear();
         self.unheard.values_mut().for_each(|was_unheard| *was_unheard = false);
         self.missed.forget_looks();
+        self.holders.forget_looks();
     }
 
     /// Whether it is open if a queue stays: that is being decided, or will be once all nodes have told.

@@ -181,7 +181,9 @@ impl ShardState {
     /// As [`ShardState::find_deserted`], but that is put off for a while where this leader misses one of these nodes, which are
     /// known to run: it hears of their consumers once their links have carried that, or hands the shard to a mirror that does.
     pub(crate) fn find_deserted_or_wait_for(&mut self, running: &BTreeSet<NodeId>) {
-        if !self.lead.as_mut().is_some_and(|lead| lead.puts_off_look(running)) {
+        let Some(lead) = self.lead.as_mut() else { return };
+        lead.holders.look(running);
+        if !lead.puts_off_look(running) {
             self.find_deserted();
         }
     }
@@ -322,7 +324,7 @@ impl ShardState {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Purge::default()) };
         let ready = lead.handouts.get(&id).map_or(queue.len(), |handout| handout.ready(queue));
-        if ready > 0 && lead.may_have_untold_consumer(id) {
+        if ready > 0 && lead.may_have_untold_holder(id) {
             return None;
         }
         let (from, upto) = numbers.unwrap_or((0, u64::MAX));
@@ -334,7 +336,7 @@ impl ShardState {
     ///
     /// These messages are named, and not those that stay: of what is held there may be any number.
     pub(crate) fn purge_next(&mut self, queue: QueueId, purge: &mut Purge) -> Option<Vec<u64>> {
-        let lead = self.lead.as_mut().filter(|lead| !lead.may_have_untold_consumer(queue))?;
+        let lead = self.lead.as_mut().filter(|lead| !lead.may_have_untold_holder(queue))?;
         let Some(stored) = self.machine.queue(queue) else {
             *purge = Purge::default();
             return Some(Vec::new());
@@ -401,6 +403,7 @@ impl ShardState {
             }
             left -= messages.len();
             if !messages.is_empty() {
+                lead.holders.note(node, *id);
                 lost.held.push((*id, messages));
             }
         }

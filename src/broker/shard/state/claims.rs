@@ -101,6 +101,7 @@ impl ShardState {
         lead.awaited.remove(&node);
         lead.unheard.remove(&node);
         lead.missed.told(node);
+        lead.holders.told(node);
         let missing = if is_settled { missing(node, &claims.getting, &lead.handouts) } else { BTreeMap::new() };
         let mut lost = Lost { node, term, held: Vec::new() };
         for (queue, mut held) in missing {
