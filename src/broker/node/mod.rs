@@ -2,7 +2,8 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `start.rs` | [`Node`]: starting and stopping |
+//! | `start.rs` | [`Node`]: starting, and what it is asked from outside |
+//! | `stop.rs` | handing over, and stopping |
 //! | `phase.rs` | where a node is in its life, and whether clients are sent to it |
 //! | `inner.rs` | [`Inner`]: what all parts share |
 //! | `ports.rs` | the node as the port of front ends |
@@ -115,6 +116,7 @@ mod short_logs;
 mod sparing;
 mod start;
 mod statistics;
+mod stop;
 mod succession;
 mod topic_list;
 mod topic_room;

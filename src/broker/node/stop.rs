@@ -1,0 +1,109 @@
+//! Handing over, and stopping.
+
+use std::{
+    collections::BTreeSet,
+    sync::{PoisonError, atomic::Ordering},
+    time::Duration,
+};
+
+use ferrymq_core::Event;
+use tokio::time::{interval, timeout};
+
+use super::{Inner, Node};
+
+/// How long handing over may take.
+const HAND_OVER: Duration = Duration::from_secs(20);
+/// How long it is waited for after that until what clients have settled or published has taken effect, and the
+/// exclusive queues of those that have left are deleted.
+const LAST_REQUESTS: Duration = Duration::from_secs(3);
+/// How long stopping may take beyond that.
+const STOP: Duration = Duration::from_secs(10);
+
+impl Node {
+    /// Gives all that this node leads to others, and takes nothing for two minutes; from then on only what a leader cannot keep.
+    /// What no other can lead now stays here. Returns when done, or after 20 seconds; gives whether it was done.
+    pub async fn hand_over(&self) -> bool {
+        self.inner().willingness.note_stop();
+        self.inner().tell_all_leads();
+        let is_done = is_given_away(|| self.inner().give_leadership_away()).await;
+        if !is_done {
+            tracing::warn!("not all that this broker leads was handed over in time");
+        }
+        is_done
+    }
+
+    /// Lets nothing more be delivered to clients of this node, so that they can settle what they hold.
+    pub fn stop_deliveries(&self) {
+        self.inner().stop_deliveries();
+    }
+
+    /// Hands over, lets its clients go, and stops. Its data is on disk when this returns.
+    pub async fn stop(&self) {
+        let inner = self.inner();
+        self.hand_over().await;
+        // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
+        let took_effect = timeout(LAST_REQUESTS, inner.until_all_took_effect());
+        // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
+        // declared just before.
+        let deleted = timeout(LAST_REQUESTS, inner.delete_left(inner.left_queues(&BTreeSet::new())));
+        let (took_effect, deleted) = tokio::join!(took_effect, deleted);
+        if deleted.is_err() {
+            tracing::warn!("not all exclusive queues of clients that have left were deleted in time; they go later");
+        }
+        if took_effect.is_err() {
+            tracing::warn!("not all that clients did took effect in time; what they acknowledged last may come again");
+        }
+        inner.stopping.store(true, Ordering::Relaxed);
+        inner.tell_sessions(|| Event::Closing("broker is shutting down".into()));
+        let groups = async {
+            for (_, replica) in inner.all_replicas() {
+                replica.stop().await;
+            }
+            if let Some(open) = inner.catalogue.get() {
+                open.group.stop().await;
+            }
+        };
+        if timeout(STOP, groups).await.is_err() {
+            tracing::warn!("not all replicas stopped in time; what was confirmed is on disk all the same");
+        }
+        inner.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+        inner.distant_reads.stop();
+        inner.links.close();
+        inner.store.close();
+    }
+}
+
+impl Inner {
+    /// Waits until all that this node has put into shards has taken effect.
+    async fn until_all_took_effect(&self) {
+        while !self.all_outboxes().iter().all(|outbox| outbox.is_idle()) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+}
+
+/// Whether `give_away` has nothing left within [`HAND_OVER`]. Leaders give way at once where they can; where they cannot, they
+/// are asked again.
+async fn is_given_away<F: Future<Output = bool>>(give_away: impl Fn() -> F) -> bool {
+    let mut tries = interval(Duration::from_millis(200));
+    let given_away = async {
+        tries.tick().await;
+        while give_away().await {
+            tries.tick().await;
+        }
+    };
+    timeout(HAND_OVER, given_away).await.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::is_given_away;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hand_over_that_runs_out_of_time_is_not_done() {
+        assert!(is_given_away(|| ready(false)).await);
+        assert!(!is_given_away(|| ready(true)).await);
+    }
+}
