@@ -320,7 +320,7 @@ impl Running {
 
     /// Hands over, lets clients go, and stops.
     pub async fn stop(mut self) {
-        self.node.hand_over().await;
+        self.node.hand_over_to_stop().await;
         self.node.stop_deliveries();
         self.stop.send_replace(true);
         while self.tasks.join_next().await.is_some() {}

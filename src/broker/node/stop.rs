@@ -9,10 +9,15 @@ use std::{
 use ferrymq_core::Event;
 use tokio::time::{interval, timeout};
 
-use super::{Inner, Node};
+use super::{Inner, Node, willingness::Willingness};
 
 /// How long handing over may take.
 const HAND_OVER: Duration = Duration::from_secs(20);
+/// How long all hand-overs of one stop may take: that before the signal, and those before and after clients are let go. What
+/// follows must fit into the rest of the minute that a pod has.
+const ALL_HAND_OVERS: Duration = Duration::from_secs(30);
+/// What each of them has all the same, for what has come to this node since the one before.
+const LEAST_HAND_OVER: Duration = Duration::from_secs(2);
 /// How long it is waited for after that until what clients have settled or published has taken effect, and the
 /// exclusive queues of those that have left are deleted.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);
@@ -23,9 +28,18 @@ impl Node {
     /// Gives all that this node leads to others, and takes nothing for two minutes; from then on only what a leader cannot keep.
     /// What no other can lead now stays here. Returns when done, or after 20 seconds; gives whether it was done.
     pub async fn hand_over(&self) -> bool {
+        self.hand_over_within(HAND_OVER).await
+    }
+
+    /// The same as a step of a stop, all of whose hand-overs have one deadline.
+    pub async fn hand_over_to_stop(&self) {
+        self.hand_over_within(time_to_hand_over(&self.inner().willingness)).await;
+    }
+
+    async fn hand_over_within(&self, time: Duration) -> bool {
         self.inner().willingness.note_stop();
         self.inner().tell_all_leads();
-        let is_done = is_given_away(|| self.inner().give_leadership_away()).await;
+        let is_done = is_given_away(time, || self.inner().give_leadership_away()).await;
         if !is_done {
             tracing::warn!("not all that this broker leads was handed over in time");
         }
@@ -40,7 +54,7 @@ impl Node {
     /// Hands over, lets its clients go, and stops. Its data is on disk when this returns.
     pub async fn stop(&self) {
         let inner = self.inner();
-        self.hand_over().await;
+        self.hand_over_to_stop().await;
         // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
         let took_effect = timeout(LAST_REQUESTS, inner.until_all_took_effect());
         // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
@@ -82,9 +96,14 @@ impl Inner {
     }
 }
 
-/// Whether `give_away` has nothing left within [`HAND_OVER`]. Leaders give way at once where they can; where they cannot, they
+/// How long the next hand-over of a stop may take.
+fn time_to_hand_over(willingness: &Willingness) -> Duration {
+    ALL_HAND_OVERS.saturating_sub(willingness.stops_since().elapsed()).clamp(LEAST_HAND_OVER, HAND_OVER)
+}
+
+/// Whether `give_away` has nothing left within this time. Leaders give way at once where they can; where they cannot, they
 /// are asked again.
-async fn is_given_away<F: Future<Output = bool>>(give_away: impl Fn() -> F) -> bool {
+async fn is_given_away<F: Future<Output = bool>>(time: Duration, give_away: impl Fn() -> F) -> bool {
     let mut tries = interval(Duration::from_millis(200));
     let given_away = async {
         tries.tick().await;
@@ -92,18 +111,36 @@ async fn is_given_away<F: Future<Output = bool>>(give_away: impl Fn() -> F) -> b
             tries.tick().await;
         }
     };
-    timeout(HAND_OVER, given_away).await.is_ok()
+    timeout(time, given_away).await.is_ok()
 }
 
 #[cfg(test)]
 mod tests {
     use std::future::ready;
 
-    use super::is_given_away;
+    use tokio::time::{Instant, advance};
+
+    use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_hand_over_that_runs_out_of_time_is_not_done() {
-        assert!(is_given_away(|| ready(false)).await);
-        assert!(!is_given_away(|| ready(true)).await);
+        assert!(is_given_away(HAND_OVER, || ready(false)).await);
+        assert!(!is_given_away(HAND_OVER, || ready(true)).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_hand_overs_of_a_stop_have_one_deadline_from_that_before_the_signal_on() {
+        // Nobody takes anything, and the signal comes so many seconds after the node was told to hand over.
+        for (signal, seconds) in [(0, [20, 10]), (20, [10, 2]), (3600, [20, 10])] {
+            let willingness = Willingness::default();
+            willingness.note_stop();
+            advance(Duration::from_secs(signal)).await;
+            for expected in seconds {
+                let (began, time) = (Instant::now(), time_to_hand_over(&willingness));
+                willingness.note_stop();
+                assert!(!is_given_away(time, || ready(true)).await);
+                assert_eq!(began.elapsed().as_secs_f64().round(), f64::from(expected), "signal after {signal} s");
+            }
+        }
     }
 }

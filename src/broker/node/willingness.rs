@@ -22,6 +22,8 @@ pub(super) struct Willingness(Mutex<State>);
 struct State {
     /// When it was last told to hand over all that it leads.
     handed_over: Option<Instant>,
+    /// When its stop began, once it has.
+    stops_since: Option<Instant>,
     /// It has handed over for slow links, and these have not been quick since.
     is_slow: bool,
     /// When that began last, and for how long it is in reserve from then on.
@@ -43,6 +45,14 @@ impl Willingness {
     /// It is told to hand over all that it leads.
     pub(super) fn note_stop(&self) {
         self.state().handed_over = Some(Instant::now());
+    }
+
+    /// It stops: gives since when. That is since it was told to hand over, where it has taken nothing since, as before a pod's
+    /// signal; else since this was first asked.
+    pub(super) fn stops_since(&self) -> Instant {
+        let mut state = self.state();
+        let told = state.handed_over.filter(|at| at.elapsed() < STOPS_WITHIN);
+        *state.stops_since.get_or_insert(told.unwrap_or_else(Instant::now))
     }
 
     /// It hands something over only because its links are slow. Where that comes back with its shards, these may be the cause.
