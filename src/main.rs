@@ -170,6 +170,7 @@ async fn broker(configuration: Configuration) -> anyhow::Result<()> {
         }
         started = &mut start => started?,
     };
+    running.keep_data_locked();
     running.when_it_hangs(|reason| {
         // The log may be on that disk, too.
         wait_a_moment_for(move || eprintln!("ferrymq: cannot go on: {reason}"));

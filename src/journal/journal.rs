@@ -92,12 +92,12 @@ enum Workers {
     Threads {
         writer: JoinHandle<()>,
         spares: JoinHandle<()>,
-        /// Given back when both have ended.
-        _lock: DiskLock,
+        /// Given back when both have ended, but for [`Journal::keep_locked`].
+        lock: Arc<DiskLock>,
     },
     Hand {
         turns: Turns,
-        _lock: DiskLock,
+        lock: Arc<DiskLock>,
     },
 }
 
@@ -410,6 +410,16 @@ impl Journal {
         self.handle.shared.spares.make_room();
     }
 
+    /// The directory is not given back before the process has ended, whatever becomes of this: for an owner that writes beside
+    /// it on threads which may outlast it. Does nothing once it is closed.
+    pub fn keep_locked(&self) {
+        let workers = self.handle.workers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Workers::Threads { lock, .. } | Workers::Hand { lock, .. }) = &*workers {
+            // The system gives it back, once no thread is left.
+            std::mem::forget(Arc::clone(lock));
+        }
+    }
+
     /// Takes no more appends, finishes those that wait, and gives the directory back. Blocks. Does nothing the second
     /// time, nor when called by a `done`, which only stops appends.
     pub fn close(&self) {
@@ -473,7 +483,7 @@ impl Workers {
         if let Some(hand) = &shared.hand {
             let turns = Turns::new(shared.clone(), writer);
             hand.begin(turns.clone());
-            return Ok(Self::Hand { turns, _lock: lock });
+            return Ok(Self::Hand { turns, lock: Arc::new(lock) });
         }
         let keeper = shared.clone();
         let spares = thread::Builder::new()
@@ -481,7 +491,7 @@ impl Workers {
             .spawn(move || keeper.spares.run(|error| keeper.poison(error)))?;
         let writer = thread::Builder::new().name("journal-writer".to_owned()).spawn(move || writer.run());
         let writer = writer.inspect_err(|_| shared.spares.stop())?;
-        Ok(Self::Threads { writer, spares, _lock: lock })
+        Ok(Self::Threads { writer, spares, lock: Arc::new(lock) })
     }
 }
 
@@ -501,13 +511,13 @@ impl Handle {
             Workers::Hand { .. } => false,
         };
         match workers.take_if(|workers| !is_writer(workers)) {
-            Some(Workers::Threads { writer, spares, _lock }) => {
+            Some(Workers::Threads { writer, spares, lock: _lock }) => {
                 // A panic was reported by its thread.
                 let _ = writer.join();
                 self.shared.spares.stop();
                 let _ = spares.join();
             }
-            Some(Workers::Hand { turns, _lock }) => turns.end(),
+            Some(Workers::Hand { turns, lock: _lock }) => turns.end(),
             None => {}
         }
     }

@@ -254,6 +254,11 @@ impl Store {
         }));
     }
 
+    /// No other process gets the data before this one has ended, also once this is closed: a snapshot may still be written then.
+    pub fn keep_locked(&self) {
+        self.journal.keep_locked();
+    }
+
     /// Waits for what is being written, and closes the journal.
     pub fn close(&self) {
         self.journal.close();

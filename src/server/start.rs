@@ -318,6 +318,11 @@ impl Running {
         watch_disk(move || node.disk_wait(), move || disk.oldest_read(), end);
     }
 
+    /// No other process gets the broker's data before this one has ended. Nor can this one start the broker again.
+    pub fn keep_data_locked(&self) {
+        self.node.keep_data_locked();
+    }
+
     /// Hands over, lets clients go, and stops.
     pub async fn stop(mut self) {
         self.node.hand_over_to_stop().await;

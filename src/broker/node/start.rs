@@ -143,7 +143,7 @@ impl StartError {
 
 /// A node. Cheap to clone; the same one.
 #[derive(Clone)]
-pub struct Node(Arc<Inner>);
+pub struct Node(pub(super) Arc<Inner>);
 
 impl Node {
     /// Starts a node, which listens for links of other nodes on `links`.

@@ -46,6 +46,12 @@ impl Node {
         is_done
     }
 
+    /// Has its data stay locked until the process has ended, for one that does not start it again. A stop does not wait for ever
+    /// for a snapshot that is being written, and an end by a failure not at all: the next process must not open the data meanwhile.
+    pub fn keep_data_locked(&self) {
+        self.inner().store.keep_locked();
+    }
+
     /// Lets nothing more be delivered to clients of this node, so that they can settle what they hold.
     pub fn stop_deliveries(&self) {
         self.inner().stop_deliveries();
@@ -118,9 +124,27 @@ async fn is_given_away<F: Future<Output = bool>>(time: Duration, give_away: impl
 mod tests {
     use std::future::ready;
 
+    use ferrymq_replication::Store;
+    use ferrymq_testkit::SimulatedDisk;
     use tokio::time::{Instant, advance};
 
     use super::*;
+    use crate::node::fixture::{node_with, settings};
+
+    #[tokio::test]
+    async fn data_that_is_kept_locked_is_not_given_back_by_a_stop() {
+        for is_kept in [false, true] {
+            let settings = settings(&SimulatedDisk::new(1));
+            let node = Node(node_with(settings.clone()).await);
+            if is_kept {
+                node.keep_data_locked();
+            }
+            node.stop().await;
+            drop(node);
+            let refused = Store::open(settings.disk, settings.directory, settings.journal).err();
+            assert_eq!(refused.map(|error| error.is_in_use()), is_kept.then_some(true));
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_hand_over_that_runs_out_of_time_is_not_done() {
