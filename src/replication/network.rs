@@ -149,17 +149,12 @@ impl Connection {
         if theirs != *vote {
             return Ok(SnapshotResponse::new(theirs));
         }
-        loop {
-            let (log, from) = (self.log.clone(), have.saturating_add(1));
-            let places = reading(move || log.places_needed(from, upto, CHUNK)).await.map_err(unreadable)?;
-            let Some((last, _)) = places.last().copied() else { break };
-            have = last;
-            let log = self.log.clone();
-            let entries = reading(move || log.read_records(places)).await.map_err(unreadable)?;
-            if entries.is_empty() {
-                // All of these were given free since they were looked up. That says nothing of those behind them.
-                continue;
-            }
+        let mut may_be_more = true;
+        while may_be_more {
+            let (entries, is_full) = next_piece(&self.log, have, upto).await.map_err(unreadable)?;
+            may_be_more = is_full;
+            let Some((last, _)) = entries.last() else { break };
+            have = *last;
             let (theirs, _) =
                 self.send_piece(vote, snapshot, SNAPSHOT_ENTRIES, 0, |out| put_entries(out, &entries)).await?;
             if theirs != *vote {
@@ -217,6 +212,24 @@ impl Connection {
         let mut answer = Reader::new(self.call(Lane::Bulk, out, limit).await?);
         Ok((codec::take_vote(&mut answer).map_err(malformed)?, answer.u64("entries").map_err(malformed)?))
     }
+}
+
+/// The entries behind `have` that go in the next piece of a snapshot, and whether that is full. Only the last one is not: a replica
+/// in its last segment takes no other.
+async fn next_piece(log: &GroupLog, mut have: u64, upto: u64) -> io::Result<(Vec<KeptEntry>, bool)> {
+    let (mut entries, mut bytes) = (Vec::new(), 0);
+    // Those that are given free between being looked up and being read leave room for others.
+    while bytes < CHUNK {
+        let (of, from, room) = (log.clone(), have.saturating_add(1), CHUNK - bytes);
+        let places = reading(move || of.places_needed(from, upto, room)).await?;
+        let Some((last, _)) = places.last().copied() else { break };
+        have = last;
+        let of = log.clone();
+        let read = reading(move || of.read_records(places)).await?;
+        bytes += read.iter().map(|(_, record)| record.len()).sum::<usize>();
+        entries.extend(read);
+    }
+    Ok((entries, bytes >= CHUNK))
 }
 
 /// How long so many bytes may take.
@@ -327,9 +340,14 @@ impl RaftNetworkV2<Types> for Connection {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use std::{
+        path::Path,
+        pin::pin,
+        sync::{Mutex, mpsc},
+    };
 
     use ferrymq_journal::{Disk as _, Journal, Options, SystemDisk};
+    use ferrymq_testkit::SimulatedDisk;
 
     use super::*;
     use crate::{
@@ -357,6 +375,30 @@ mod tests {
             answer.write_u64(0);
             Box::pin(async move { Ok(answer.freeze()) })
         }
+    }
+
+    #[tokio::test]
+    async fn a_piece_is_full_though_an_entry_of_it_is_given_free_between_being_looked_up_and_being_read() {
+        let (disk, options) = (SimulatedDisk::new(1), Options { segment_bytes: CHUNK as u64, ..Options::default() });
+        let journal = Journal::open(Arc::new(disk), Path::new("/journal"), options, &mut |_| Ok(())).unwrap();
+        let log = GroupLog::new(1, journal, LogIndex::default(), u64::MAX, Failure::new());
+        // Each takes a segment, and two fill a piece.
+        for index in 1..=4 {
+            log.keep(vec![(index, Bytes::from(vec![0; CHUNK / 8 * 5]))]).await.unwrap();
+        }
+        let indexes = |(entries, is_full): (Vec<KeptEntry>, bool)| {
+            (entries.into_iter().map(|(index, _)| index).collect::<Vec<_>>(), is_full)
+        };
+        // The reader does one thing after the other: it looks the entries up once it is free, and not before the first poll has ended.
+        let (busy, freed) = mpsc::channel::<()>();
+        let mut before = pin!(reading(move || Ok(freed.recv().is_ok())));
+        let mut piece = pin!(next_piece(&log, 0, 4));
+        assert!(futures::poll!(&mut before).is_pending() && futures::poll!(&mut piece).is_pending());
+        drop(busy);
+        reading(|| Ok(())).await.unwrap();
+        log.free(&[1]);
+        assert_eq!(indexes(piece.await.unwrap()), (vec![2, 3], true));
+        assert_eq!(indexes(next_piece(&log, 3, 4).await.unwrap()), (vec![4], false));
     }
 
     /// Whoever gives up on it begins again, with a later snapshot by then: on a slow disk that never ends.
