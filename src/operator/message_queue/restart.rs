@@ -82,13 +82,13 @@ pub(crate) fn serves_clients(observed: &Observed, ordinal: u32) -> bool {
 
 pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Timestamp) -> Restart {
     let mut outdated = outdated(observed.stateful_set.as_ref(), &observed.pods);
-    // Who is being emptied goes soon, unless a shard has no leader while it is away: that may never move without it.
+    // Who is being emptied goes soon, unless a shard has no majority while it is away: that never moves without it.
     let goes = |ordinal: u32| {
         let mut nodes = observed.view.iter().flat_map(|view| &view.nodes);
-        let mut shards = observed.view.iter().flat_map(|view| &view.shards);
+        let is_spared = |view: &ClusterStatus| majority::lost_without(view, &[ordinal]).is_empty();
         ordinal >= cluster.replicas
             && nodes.any(|node| node.ordinal == ordinal && node.draining)
-            && (serves_clients(observed, ordinal) || shards.all(|shard| shard.leader.is_some()))
+            && (serves_clients(observed, ordinal) || observed.view.as_ref().is_some_and(is_spared))
     };
     outdated.retain(|ordinal| !goes(*ordinal));
     #[cfg(test)]

@@ -261,9 +261,14 @@ fn who_is_being_emptied_and_cannot_start_gets_what_mends_it() {
         Observed { view: Some(seen), ..rolling(["new", "new", "old"]) }
     };
     assert_eq!(decide(&two, &emptying(&[2, 3]), Gate::Open, MUCH_LATER), Restart::None, "it goes soon");
-    let mut observed = emptying(&[]);
-    crash(&mut observed, 2);
-    assert_eq!(decide(&two, &observed, Gate::Open, MUCH_LATER), Restart::Replace(2), "what it holds never moves");
+    // The shard has no leader, or one without a majority.
+    for in_sync in [&[][..], &[2]] {
+        let mut observed = emptying(in_sync);
+        crash(&mut observed, 2);
+        assert_eq!(decide(&two, &observed, Gate::Open, MUCH_LATER), Restart::Replace(2), "what it holds never moves");
+        observed.view.as_mut().unwrap().shards = vec![shard(1, &[1, 2, 3], &[1, 2])];
+        assert_eq!(decide(&two, &observed, Gate::Open, MUCH_LATER), Restart::None, "it moves without it");
+    }
 }
 
 #[test]
