@@ -173,6 +173,9 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
         return wait("it is not given up before brokers say how the shards are".to_owned(), false);
     };
     if !view.nodes.iter().any(|node| node.ordinal == ordinal) {
+        if !majority::is_catalogue_led(view) {
+            return wait("it is not given up before a majority says who belongs to the cluster".to_owned(), false);
+        }
         return Some(LostVolume::GiveUp(ordinal));
     }
     let away: Vec<u32> = observed.lost_volumes.keys().copied().collect();
@@ -363,6 +366,17 @@ mod tests {
             observed.teller = Some(0);
             assert_eq!(lost_volume(&three(), &observed, late), Some(LostVolume::GiveUp(2)));
         }
+    }
+
+    #[test]
+    fn no_volume_is_given_up_as_that_of_no_member_by_the_view_of_a_leader_that_is_cut_off() {
+        let mut observed = lost(&[1], &[1]);
+        let mut seen = view(vec![shard(0, &[1, 2], &[1])]);
+        seen.nodes.truncate(2);
+        seen.nodes[1].reachable = false;
+        observed.view = Some(seen);
+        let decided = lost_volume(&three(), &observed, time("2026-11-22T13:00:00Z"));
+        assert!(matches!(decided, Some(LostVolume::Wait { stalls: false, .. })), "{decided:?}");
     }
 
     #[test]

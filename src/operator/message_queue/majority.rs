@@ -33,6 +33,19 @@ pub(crate) fn rests_on(shard: &ShardView, nodes: &[u64]) -> bool {
     })
 }
 
+/// Whether a shard has a leader, and a majority within reach. Who loses its majority goes on being named as the leader. A voter
+/// that answers and is behind counts: it catches up by itself.
+pub(crate) fn is_led(view: &ClusterStatus, shard: &ShardView) -> bool {
+    let answers = |voter: u64| view.nodes.iter().any(|node| node.id == voter && node.reachable);
+    let is_there = |voter: u64| shard.in_sync.contains(&voter) || answers(voter);
+    shard.leader.is_some() && sides(shard).iter().all(|voters| beyond_majority(voters, is_there).is_some())
+}
+
+/// Whether the catalogue [is led](is_led). Else the view may be of the past: a leader that is cut off names itself still.
+pub(crate) fn is_catalogue_led(view: &ClusterStatus) -> bool {
+    view.catalogue_leader.is_some() && view.shards.iter().filter(|shard| shard.id == 0).all(|shard| is_led(view, shard))
+}
+
 /// How many mirrors of a shard may go before it has no majority, where these are there.
 pub(crate) fn spare(shard: &ShardView, is_there: impl Fn(u64) -> bool) -> u64 {
     let sides = sides(shard).iter().map(|voters| beyond_majority(voters, &is_there).unwrap_or_default());
@@ -53,7 +66,10 @@ fn beyond_majority(voters: &[u64], is_there: impl Fn(u64) -> bool) -> Option<u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{shard, view};
+    use crate::{
+        fixture::{cluster, rolling, shard, view},
+        message_queue::scale,
+    };
 
     fn lost(view: &ClusterStatus, away: &[u32]) -> Vec<u32> {
         lost_without(view, away).into_iter().map(|shard| shard.id).collect()
@@ -76,6 +92,22 @@ mod tests {
         }
         assert_eq!(lost(&seen, &[2]), [1]);
         assert_eq!(lost(&seen, &[]), [0; 0], "nobody is taken away");
+    }
+
+    #[test]
+    fn no_pod_is_taken_away_on_the_word_of_a_leader_that_is_cut_off() {
+        // A fourth broker has come in since, or was taken out.
+        let pods = |within_reach: u32| {
+            let mut observed = rolling(["new", "new", "new"]);
+            observed.stateful_set.as_mut().unwrap().spec.get_or_insert_default().replicas = Some(4);
+            let mut seen = view(vec![shard(0, &[1, 2, 3], &[1])]);
+            for node in &mut seen.nodes {
+                node.reachable = node.ordinal < within_reach;
+            }
+            observed.view = Some(seen);
+            scale::decide(&cluster("{replicas: 3, storage: {size: 1Gi}}"), &observed).replicas
+        };
+        assert_eq!((pods(1), pods(2)), (4, 3));
     }
 
     #[test]

@@ -106,12 +106,15 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
         return Scale { replicas: wanted, step: Step::None };
     }
     // A broker that hears nothing of the catalogue's leader may know of the past only.
-    let Some(view) = observed.view.as_ref().filter(|view| view.catalogue_leader.is_some()) else {
+    let Some(view) = observed.view.as_ref().filter(|view| majority::is_catalogue_led(view)) else {
         // Those beyond the number may have the room that one below it needs, for which forming waits.
         if unformed::is_nothing_begun(observed) {
             return Scale { replicas: wanted, step: Step::None };
         }
         let replicas = wanted.max(there).max(held(kept(observed))).max(may_still_vote(observed));
+        // A leader without a majority may need any member that it names.
+        let named = observed.view.iter().filter(|view| view.catalogue_leader.is_some()).flat_map(|view| &view.nodes);
+        let replicas = replicas.max(pods_for(&named.map(|node| node.ordinal).collect()));
         return Scale { replicas, step: Step::None };
     };
     let members: BTreeSet<u32> = view.nodes.iter().map(|node| node.ordinal).collect();

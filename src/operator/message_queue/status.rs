@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferrymq_admin_api::{ClusterStatus, DiskUse, NodeStatus, Phase, ShardView};
+use ferrymq_admin_api::{ClusterStatus, DiskUse, NodeStatus, Phase};
 use ferrymq_api::{
     Binding, Cluster, ConditionType, FormationRecord, MessageQueue, MessageQueueStatus, NodeState, NodeSummary,
     PlanWaitsFor, Reason, RestoredSummary, ShardSummary, UpdatePlan, condition,
@@ -17,7 +17,7 @@ use crate::{
         act::{self, Done},
         backups,
         dereference::Observed,
-        endpoints,
+        endpoints, majority,
         plan::Plan,
         trouble::Trouble,
         update::{Gate, Update},
@@ -53,7 +53,7 @@ pub(crate) fn of(
         credentials_version: credentials_told(resource, observed, done),
         nodes,
         plan: plan.update.as_ref().map(|update| update_plan(cluster, update)),
-        shards: view.map(|view| shards(&view.shards)).or(before.shards),
+        shards: view.map(shards).or(before.shards),
         messages: view.map_or(before.messages, messages),
         queues: view.map(|view| big(view.queues)).or(before.queues),
         backup: backups::summary(cluster, observed, before.backup),
@@ -236,9 +236,10 @@ fn messages(view: &ClusterStatus) -> Option<i64> {
     view.shards.iter().all(|shard| shard.leader.is_some()).then(|| big(view.messages))
 }
 
-fn shards(shards: &[ShardView]) -> ShardSummary {
+fn shards(view: &ClusterStatus) -> ShardSummary {
+    let shards = &view.shards;
     let healthy = shards.iter().filter(|shard| shard.healthy).count();
-    let without_leader = shards.iter().filter(|shard| shard.leader.is_none()).count();
+    let without_leader = shards.iter().filter(|shard| !majority::is_led(view, shard)).count();
     ShardSummary {
         total: count(shards.len()),
         healthy: count(healthy),
@@ -282,7 +283,7 @@ mod tests {
     use super::*;
     use crate::{
         fixture::{cluster, node, plan, resource, rolling, shard, view},
-        message_queue::forming::Forming,
+        message_queue::{forming::Forming, scale},
     };
 
     const THREE: &str = "{replicas: 3, storage: {size: 1Gi}}";
@@ -330,6 +331,34 @@ mod tests {
         observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 3])]));
         let (held, _, message) = says(&status(&observed, |_| {}), ConditionType::ReplicationHealthy);
         assert_eq!((held.as_str(), message.as_str()), ("False", "1 of 1 shards miss mirrors: broker 1 catches up"));
+    }
+
+    #[test]
+    fn a_shard_whose_leader_has_no_majority_is_not_said_to_go_on() {
+        let said = |reachable: bool| {
+            let mut seen = view(vec![shard(1, &[2, 3], &[2])]);
+            seen.nodes[2].reachable = reachable;
+            let status = status(&Observed { view: Some(seen), ..serving() }, |_| {});
+            (says(&status, ConditionType::ReplicationHealthy).1, status.shards.unwrap().without_leader)
+        };
+        assert_eq!(said(false), ("ShardsWithoutLeader".to_owned(), 1));
+        assert_eq!(said(true), ("ReplicasBehind".to_owned(), 0));
+    }
+
+    #[test]
+    fn brokers_that_stay_for_want_of_a_majority_are_not_said_to_have_gone() {
+        let spec = "{replicas: 1, storage: {size: 1Gi}}";
+        let mut seen = view(vec![shard(0, &[1, 2], &[1])]);
+        seen.nodes.truncate(2);
+        seen.nodes[1].reachable = false;
+        let mut observed = Observed { view: Some(seen), ..serving() };
+        observed.pods.remove(&2);
+        observed.claims.remove(&2);
+        observed.brokers.retain(|ordinal, _| *ordinal == 0);
+        let one = cluster(spec);
+        let plan = Plan { forming: Forming::Done, scale: scale::decide(&one, &observed), ..plan(&one) };
+        let status = of(&resource(spec), &one, &observed, &plan, &Done::default());
+        assert_eq!(says(&status, ConditionType::ScaleComplete).1, "ScalingDown");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::{
         dereference::Observed,
         endpoints,
         forming::{self, Forming},
-        growth,
+        growth, majority,
         plan::Plan,
         restart,
         scale::{self, Step},
@@ -209,11 +209,12 @@ fn replication(observed: &Observed) -> Verdict {
         return unknown(kind, observed.view_error.clone().unwrap_or_else(|| "no broker serves yet".to_owned()));
     };
     let total = view.shards.len();
-    let without = view.shards.iter().filter(|shard| shard.leader.is_none()).count();
+    let without = view.shards.iter().filter(|shard| !majority::is_led(view, shard)).count();
     if without > 0 {
         let message = format!(
-            "{without} of {total} shards have no leader: they choose one, or too few of their mirrors are there; where \
-             that stays, bring their brokers back, or see `ferrymq ctl give-up` where volumes are gone for good"
+            "{without} of {total} shards have no leader with a majority: they choose one, or too few of their mirrors \
+             are there; where that stays, bring their brokers back, or see `ferrymq ctl give-up` where volumes are \
+             gone for good"
         );
         return verdict(kind, false, Reason::ShardsWithoutLeader, message);
     }
@@ -258,7 +259,11 @@ fn going(cluster: &Cluster, observed: &Observed, plan: &Plan) -> Option<String> 
     let mut members = observed.view.iter().flat_map(|view| &view.nodes).map(|node| node.ordinal);
     // While volumes are replaced, that one may be there to help out, and StorageReady tells.
     let is_to_go = members.any(|ordinal| goes(&ordinal)) && shrink::progress(cluster, observed).is_none();
+    let lacks_majority = observed.view.as_ref().is_some_and(|view| !majority::is_catalogue_led(view));
     match &plan.scale.step {
+        Step::None if is_to_go && lacks_majority && plan.scale.replicas > cluster.replicas => {
+            Some("brokers are yet to go: that waits until the catalogue has a leader with a majority".to_owned())
+        }
         Step::Await(why) if is_to_go => Some(format!("brokers are yet to go: {why}")),
         Step::Tell { ordinal, draining: true } if goes(ordinal) => {
             Some(format!("{} is to be emptied before it goes", name(ordinal)))

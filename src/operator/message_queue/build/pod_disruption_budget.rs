@@ -72,7 +72,7 @@ fn evictable(cluster: &Cluster, observed: &Observed) -> u64 {
 /// Pods that are missing for Kubernetes, and hold nothing: no machine takes them, and their brokers are none of the cluster.
 fn never_placed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus) -> u64 {
     // Who does not hear the catalogue's leader may not know yet who came in.
-    if view.catalogue_leader.is_none() {
+    if !majority::is_catalogue_led(view) {
         return 0;
     }
     // Where there are to be fewer, the budget is written before the StatefulSet is.
