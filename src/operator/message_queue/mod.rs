@@ -23,6 +23,7 @@ mod event_reads;
 mod eviction;
 mod foreign;
 pub(crate) mod forming;
+mod going_volumes;
 mod growth;
 mod machine_reads;
 pub(crate) mod machines;

@@ -11,7 +11,11 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, majority, reclaim, restart, room, shrink, unclaimed, unformed, volumes},
+    message_queue::{
+        dereference::Observed,
+        going_volumes::{self, Purpose},
+        majority, reclaim, room, shrink, unclaimed, unformed, volumes,
+    },
     names::{self, EMPTIED_ANNOTATION},
 };
 
@@ -50,7 +54,7 @@ pub(crate) enum Step {
     Retemplate,
     /// What comes next has to wait, for this.
     Await(String),
-    /// Volumes cannot be as small as that. Where a broker is being emptied, it is to have its share again.
+    /// Volumes cannot be as small as that, or not now. Where a broker is being emptied, it is to have its share again.
     TooFull {
         /// Why not, and what to do.
         why: String,
@@ -132,6 +136,7 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let stale = emptied.map(|(ordinal, _)| *ordinal).min();
     let started = |brokers: u32| stale.map_or(brokers, |stale| brokers.min(stale)).max(needed);
     if let Some((brokers, step)) = shrink::next(cluster, observed, view, &members) {
+        let step = going_volumes::heed(cluster, observed, view, Purpose::SmallerVolumes(brokers), step);
         return Scale { replicas: started(brokers), step: clear(observed, &members).unwrap_or(step) };
     }
     // Only before one is emptied: what moves is there twice for a while.
@@ -139,6 +144,7 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
         (Some(Step::Tell { draining: true, .. }), Some(why)) => Some(Step::Refused { why, undo: None }),
         (step, _) => step.or_else(|| clear(observed, &members)),
     };
+    let step = step.map(|step| going_volumes::heed(cluster, observed, view, Purpose::FewerBrokers, step));
     let step = step.or_else(|| clear_unused(wanted, wanted.max(there).max(needed), observed, view));
     Scale { replicas: started(wanted), step: step.unwrap_or(Step::None) }
 }
@@ -150,14 +156,8 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
 
 /// Why the brokers are not all stopped: volumes that somebody deleted would go at one time, and the others cannot do without them.
 fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
-    let goes = |ordinal: &u32| {
-        restart::loses_volume(observed, *ordinal)
-            && observed.pods.contains_key(ordinal)
-            && observed.node(*ordinal).is_none_or(|node| node.cluster_id.is_some())
-            && !observed.lost_volumes.contains_key(ordinal)
-    };
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
-    let away: Vec<u32> = (0..there).filter(goes).collect();
+    let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
     let view = observed.current_view();
     if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {

@@ -13,7 +13,7 @@ use crate::{
         asked_size,
         dereference::Observed,
         forming::is_unheard,
-        room,
+        going_volumes, room,
         scale::{Step, is_emptied, most_mirrors, pods_for, take_out},
         trial::CLAIM_GOES,
         volumes::{self, Size, template},
@@ -87,7 +87,9 @@ pub(crate) fn next(
         return Some((brokers, step));
     }
     let whole = all_in && view.shards.iter().all(|shard| shard.healthy);
-    let step = match large.last().filter(|_| whole) {
+    // One that somebody deleted comes first: no other is emptied onto it.
+    let deleted = large.iter().find(|ordinal| going_volumes::goes(observed, **ordinal));
+    let step = match deleted.or(large.last()).filter(|_| whole) {
         Some(ordinal) => Step::Tell { ordinal: *ordinal, draining: true },
         None => Step::Await(format!("{} wait until every shard has all of its mirrors", volumes_of(cluster, &large))),
     };

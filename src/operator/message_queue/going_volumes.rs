@@ -1,0 +1,147 @@
+//! Volumes that somebody deleted, and that last only as long as their brokers run. No sound volume is emptied onto them where
+//! shards would depend on them: that one is deleted afterwards. Pure.
+
+use ferrymq_admin_api::{ClusterStatus, NodeView};
+use ferrymq_api::Cluster;
+
+use crate::{
+    message_queue::{dereference::Observed, restart, scale::Step},
+    names,
+};
+
+/// What brokers are emptied for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Purpose {
+    /// There are to be fewer.
+    FewerBrokers,
+    /// They are to have smaller volumes, and there are so many meanwhile.
+    SmallerVolumes(u32),
+}
+
+/// Whether a broker has a pod on a volume that holds something, and goes with that pod.
+pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
+    restart::loses_volume(observed, ordinal)
+        && observed.pods.contains_key(&ordinal)
+        && observed.node(ordinal).is_none_or(|node| node.cluster_id.is_some())
+        && !observed.lost_volumes.contains_key(&ordinal)
+}
+
+/// This step, or why not. A drain that was begun is taken back: shards go on moving by themselves, and the broker whose volume
+/// goes can be emptied only onto those that are not.
+pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus, purpose: Purpose, step: Step) -> Step {
+    let begun = match step {
+        Step::Tell { ordinal, draining: true } => Some(ordinal),
+        Step::Wait(_) | Step::Remove(_) => None,
+        _ => return step,
+    };
+    let brokers = match purpose {
+        Purpose::FewerBrokers => cluster.replicas,
+        Purpose::SmallerVolumes(brokers) => brokers,
+    };
+    let (mut emptied, others): (Vec<&NodeView>, Vec<&NodeView>) =
+        view.nodes.iter().partition(|node| node.draining || begun == Some(node.ordinal));
+    // What is on a deleted volume already is no worse off anywhere else.
+    emptied.retain(|node| observed.claims.get(&node.ordinal).is_none_or(|it| it.metadata.deletion_timestamp.is_none()));
+    let going = others.iter().filter(|node| node.ordinal < brokers && goes(observed, node.ordinal));
+    let claims: Vec<String> = going.map(|node| names::claim(&cluster.name, node.ordinal)).collect();
+    if emptied.is_empty() || claims.is_empty() || !may_take_majority(claims.len(), view) {
+        return step;
+    }
+    // One that is away is given nothing back: it may be dead.
+    let undo = emptied.iter().find(|node| node.draining && node.reachable).map(|node| node.ordinal);
+    let why = |not: &str, field: &str| {
+        format!(
+            "{not}: somebody deleted {}, and queues would move there that cannot do without it when it goes; put {field} back, \
+             or first replace what was deleted, as docs/troubleshooting.md says for VolumeGoing",
+            claims.join(", ")
+        )
+    };
+    match purpose {
+        Purpose::FewerBrokers => Step::Refused { why: why("no broker is taken out", "replicas"), undo },
+        Purpose::SmallerVolumes(_) => Step::TooFull { why: why("no volume is replaced", "storage.size"), undo },
+    }
+}
+
+/// Whether a shard of queues has no majority without so many of its mirrors. Where none is so, brokers are emptied all the same:
+/// the others may be able to do without a deleted volume only once the share of a dead broker has moved.
+fn may_take_majority(volumes: usize, view: &ClusterStatus) -> bool {
+    view.shards.iter().any(|shard| shard.id != 0 && !shard.removable && 2 * volumes >= shard.placed_on.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        fixture::{cluster, rolling, shard, view},
+        message_queue::scale::decide,
+        names::ASKED_SIZE_ANNOTATION,
+    };
+
+    /// Three brokers with volumes of 2Gi and a shard on these nodes; somebody deleted the claims of those ordinals.
+    fn observed(mirrors: &[u64], deleted: &[u32]) -> Observed {
+        let mut observed = rolling(["new", "new", "new"]);
+        observed.view = Some(view(vec![shard(1, mirrors, mirrors)]));
+        for (ordinal, claim) in &mut observed.claims {
+            let since = deleted.contains(ordinal).then_some("2026-11-22T12:00:00Z");
+            let made = json!({"metadata": {"annotations": {ASKED_SIZE_ANNOTATION: "2Gi"}, "deletionTimestamp": since},
+                "spec": {"resources": {"requests": {"storage": "2Gi"}}},
+                "status": {"phase": "Bound", "capacity": {"storage": "2Gi"}}});
+            *claim = serde_json::from_value(made).unwrap();
+        }
+        observed
+    }
+
+    fn last(observed: &mut Observed) -> &mut NodeView {
+        observed.view.as_mut().unwrap().nodes.last_mut().unwrap()
+    }
+
+    fn step(replicas: u32, size: &str, observed: &Observed) -> Step {
+        decide(&cluster(&format!("{{replicas: {replicas}, storage: {{size: {size}}}}}")), observed).step
+    }
+
+    #[test]
+    fn no_broker_goes_whose_queues_would_be_left_on_a_deleted_volume() {
+        let mut seen = observed(&[3], &[0]);
+        let refused = step(1, "2Gi", &seen);
+        assert!(
+            matches!(&refused, Step::Refused { why, undo: None } if why.contains("deleted data-orders-0,")),
+            "{refused:?}"
+        );
+        last(&mut seen).draining = true;
+        for held in [1, 0] {
+            last(&mut seen).replicas = held;
+            assert!(matches!(step(2, "2Gi", &seen), Step::Refused { undo: Some(2), .. }), "{held}");
+        }
+        last(&mut seen).reachable = false;
+        assert!(matches!(step(2, "2Gi", &seen), Step::Refused { undo: None, .. }));
+        let begins = Step::Tell { ordinal: 2, draining: true };
+        assert_eq!(step(1, "2Gi", &observed(&[3], &[])), begins);
+        assert_eq!(step(1, "2Gi", &observed(&[3], &[0, 2])), begins, "its own volume is no better");
+    }
+
+    #[test]
+    fn a_broker_goes_where_every_shard_can_do_without_the_deleted_volumes() {
+        let of_four = |deleted: &[u32]| {
+            let mut seen = observed(&[1, 2, 3], deleted);
+            let fourth = NodeView { id: 4, ordinal: 3, ..last(&mut seen).clone() };
+            seen.view.as_mut().unwrap().nodes.push(fourth);
+            step(3, "2Gi", &seen)
+        };
+        assert_eq!(of_four(&[0]), Step::Tell { ordinal: 3, draining: true });
+        assert!(matches!(of_four(&[0, 1]), Step::Refused { .. }));
+    }
+
+    #[test]
+    fn a_deleted_volume_is_the_first_to_be_replaced_by_a_smaller_one_and_gets_no_share_of_another() {
+        let mut seen = observed(&[3], &[0]);
+        assert_eq!(step(3, "1Gi", &seen), Step::Tell { ordinal: 0, draining: true });
+        last(&mut seen).draining = true;
+        assert!(matches!(step(3, "1Gi", &seen), Step::TooFull { undo: Some(2), .. }));
+        let mut seen = observed(&[3], &[0, 2]);
+        last(&mut seen).draining = true;
+        last(&mut seen).replicas = 0;
+        assert_eq!(step(3, "1Gi", &seen), Step::Remove(2), "two deleted ones do not wait for each other");
+    }
+}
