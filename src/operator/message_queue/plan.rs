@@ -175,7 +175,11 @@ pub(crate) fn next(
         restart => restart,
     };
     let no_start = archive_claims::trouble(cluster, kept.as_ref(), observed).map(|trouble| trouble.message);
-    let restart = match (restart, &no_start) {
+    let being_filled = match restart {
+        Restart::Replace(ordinal) | Restart::Ask(ordinal) => restart::being_filled(observed, ordinal),
+        Restart::None | Restart::Wait(_) | Restart::Hold => None,
+    };
+    let restart = match (restart, being_filled.as_ref().or(no_start.as_ref())) {
         (Restart::Replace(_) | Restart::Ask(_), Some(why)) => Restart::Wait(why.clone()),
         (restart, _) => restart,
     };
@@ -208,6 +212,11 @@ pub(crate) fn next(
     let (forming, awaits_room) = match (forming, volumes::no_room_to_form(cluster, observed)) {
         (Forming::Record(_), Some(why)) if recorded.is_none() => (Forming::Wait(why), true),
         (forming, _) => (forming, false),
+    };
+    // Until there is a cluster, nothing else tells what a restart waits for.
+    let forming = match (forming, being_filled) {
+        (Forming::Wait(why), Some(filled)) => Forming::Wait(format!("{why}; {filled}")),
+        (forming, _) => forming,
     };
     let size = volumes::wanted(cluster, observed);
     let mut scale = scale::decide(cluster, observed);

@@ -9,7 +9,7 @@ use ferrymq_api::Cluster;
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
-        core::v1::{PersistentVolumeClaim, Pod},
+        core::v1::{Container, PersistentVolumeClaim, Pod},
     },
     jiff::Timestamp,
 };
@@ -26,6 +26,9 @@ use crate::{
     },
     names::{self, TRIED_ANNOTATION},
 };
+
+/// The init container that Velero gives a pod until it has filled its volumes, file by file.
+const RESTORE_WAIT: &str = "restore-wait";
 
 /// What may happen to the brokers' pods now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -222,6 +225,36 @@ fn may_hold_data(observed: &Observed, claim: &PersistentVolumeClaim) -> bool {
 fn is_unformed(observed: &Observed) -> bool {
     let formation = observed.resource.as_ref().map(|resource| resource.status.as_ref()?.formation.as_ref());
     formation.is_some_and(|formation| formation.is_none_or(|formation| !formation.complete))
+}
+
+/// Why a pod is not replaced: somebody has given it an init container that may be filling its volume. The next pod would lack that,
+/// and its broker start on a part of the data, or on none.
+pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> {
+    let pod = observed.pods.get(&ordinal)?;
+    let template = observed.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
+    let comes_again = |name: &str| {
+        template.and_then(|spec| spec.init_containers.as_ref()).is_some_and(|all| all.iter().any(|it| it.name == name))
+    };
+    let may_be_restored =
+        is_unformed(observed) && observed.claims.get(&ordinal).is_some_and(|claim| may_hold_data(observed, claim));
+    let fills = |container: &&Container| {
+        let mut statuses = pod.status.iter().flat_map(|status| status.init_container_statuses.iter().flatten());
+        let state = statuses.find(|it| it.name == container.name).and_then(|it| it.state.as_ref());
+        // Of this one it is known what it is for. Others may be a mesh's, in a pod that only another spec gets to run.
+        if container.name == RESTORE_WAIT {
+            return state.and_then(|state| state.terminated.as_ref()).is_none_or(|end| end.exit_code != 0);
+        }
+        let is_sidecar = container.restart_policy.as_deref() == Some("Always");
+        let runs = state.is_some_and(|state| state.running.is_some());
+        may_be_restored && runs && !is_sidecar && !comes_again(&container.name)
+    };
+    let container = pod.spec.as_ref()?.init_containers.as_ref()?.iter().find(fills)?;
+    Some(format!(
+        "{} is not replaced before its init container {} has ended, which may be filling its volume; delete the pod only where \
+         nothing is being restored to it",
+        pod.name_any(),
+        container.name
+    ))
 }
 
 /// Whether a broker cannot start as it is, while another one serves with what it is to get, or none serves at all. It is replaced

@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod all_stopped;
+mod filled_volumes;
 mod held_up;
 mod restores;
 mod set_aside;
