@@ -1,13 +1,24 @@
-//! Resources of one kind that are after the same name: the oldest one has it.
+//! Resources of one kind that are after the same name: the one that the brokers have it from goes first, and else the oldest.
 
 use std::sync::Arc;
 
+use ferrymq_admin_api::Owner;
 use kube::ResourceExt;
 
-/// The oldest of those that want the same, where it is another one than that of this uid; namespace and name.
-pub(crate) fn older<K: ResourceExt>(all: &[Arc<K>], uid: &str, wants_the_same: impl Fn(&K) -> bool) -> Option<String> {
+/// The first of those that want the same, where it is another one than that of this uid; namespace and name. The brokers' owner is
+/// known by its name alone: resources that are put back have new uids and new ages, and may be in another namespace.
+pub(crate) fn rival<K: ResourceExt>(
+    all: &[Arc<K>],
+    uid: &str,
+    owner: Option<&Owner>,
+    wants_the_same: impl Fn(&K) -> bool,
+) -> Option<String> {
+    let had_it = owner.and_then(|owner| owner.name.rsplit('/').next());
     let wanting = all.iter().filter(|resource| wants_the_same(resource));
-    let oldest = wanting.min_by_key(|resource| (resource.creation_timestamp().map(|time| time.0), resource.uid()))?;
-    let is_another = oldest.uid().as_deref() != Some(uid);
-    is_another.then(|| format!("{}/{}", oldest.namespace().unwrap_or_default(), oldest.name_any()))
+    let first = wanting.min_by_key(|resource| {
+        let is_newcomer = had_it != Some(resource.name_any().as_str());
+        (is_newcomer, resource.creation_timestamp().map(|time| time.0), resource.uid())
+    })?;
+    let is_another = first.uid().as_deref() != Some(uid);
+    is_another.then(|| format!("{}/{}", first.namespace().unwrap_or_default(), first.name_any()))
 }

@@ -21,8 +21,8 @@ pub(crate) struct Observed {
     pub(crate) cluster: ClusterState,
     /// The whole namespace goes.
     pub(crate) namespace_going: bool,
-    /// An older topic of the same name in the same cluster.
-    pub(crate) older: Option<String>,
+    /// A topic of the same name in the same cluster that goes before this one.
+    pub(crate) rival: Option<String>,
     /// A broker that answers, and what it has of the topic.
     pub(crate) link: Option<Link>,
     /// Why none does.
@@ -38,7 +38,7 @@ pub(crate) async fn read(topic: &CheckedTopic, context: &Context) -> Observed {
 
 /// The other topics, and what the broker has, where this is the cluster.
 async fn within(cluster: ClusterState, topic: &CheckedTopic, context: &Context) -> Observed {
-    let mut observed = Observed { cluster, older: older(topic, context), ..Observed::default() };
+    let mut observed = Observed { cluster, ..Observed::default() };
     if matches!(observed.cluster, ClusterState::Formed(_)) {
         match context.links.to(topic).await {
             Ok(link) => observed.link = Some(link),
@@ -47,6 +47,7 @@ async fn within(cluster: ClusterState, topic: &CheckedTopic, context: &Context) 
         let owner = observed.link.as_ref().and_then(|link| link.view.as_ref()).map(|view| &view.declaration.owner.uid);
         observed.owner_lives = owner.is_some_and(|owner| *owner == topic.uid || lives(owner, topic, context));
     }
+    observed.rival = rival(topic, observed.link.as_ref().and_then(|link| link.view.as_deref()), context);
     observed
 }
 
@@ -67,12 +68,12 @@ pub(crate) async fn for_removal(
     Ok(within(cluster, topic, context).await)
 }
 
-/// Another topic of the same name in the same cluster, where it is older.
-fn older(topic: &CheckedTopic, context: &Context) -> Option<String> {
+/// Another topic of the same name in the same cluster, where it goes first.
+fn rival(topic: &CheckedTopic, view: Option<&TopicView>, context: &Context) -> Option<String> {
     // The name first: it tells nearly all others apart.
     let namesakes = context.topics.select(|other| name_of(other) == Some(topic.name.as_str()));
     let is_in_one_host = |other: &Topic| is_neighbour(other, topic) && other.spec.virtual_host == topic.virtual_host;
-    siblings::older(&namesakes, &topic.uid, is_in_one_host)
+    siblings::rival(&namesakes, &topic.uid, view.map(|view| &view.declaration.owner), is_in_one_host)
 }
 
 /// Whether a topic wants the name or a queue of this one.
@@ -117,4 +118,34 @@ fn lives(uid: &str, topic: &CheckedTopic, context: &Context) -> bool {
 
 fn is_neighbour(other: &Topic, topic: &CheckedTopic) -> bool {
     other.spec.cluster == topic.cluster && other.metadata.namespace.as_deref() == Some(&topic.namespace)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{context_with_topics, topic, topic_resource, topic_view};
+
+    #[tokio::test]
+    async fn of_two_topics_that_were_put_back_the_one_that_had_the_name_goes_first() {
+        let spec = "{cluster: orders, name: events}";
+        // Of one age, and with the lower uid.
+        let mut waited = topic_resource(spec);
+        (waited.metadata.name, waited.metadata.uid) = (Some("waited".to_owned()), Some("a".to_owned()));
+        let waiting = CheckedTopic::check(&waited).unwrap();
+        // In another namespace no name counts.
+        let mut stranger = topic_resource(spec);
+        (stranger.metadata.namespace, stranger.metadata.name) = (Some("elsewhere".to_owned()), Some("gone".to_owned()));
+        stranger.metadata.uid = Some("0".to_owned());
+        let (context, _looked_at) = context_with_topics(vec![topic_resource(spec), waited, stranger]);
+        let (had_it, mut view) = (topic(spec), topic_view(&topic(spec)));
+        view.declaration.owner.uid = "before".to_owned();
+        for owner in ["shop/order-created", "elsewhere/order-created"] {
+            view.declaration.owner.name = owner.to_owned();
+            assert_eq!(rival(&had_it, Some(&view), &context), None);
+            assert_eq!(rival(&waiting, Some(&view), &context).as_deref(), Some("shop/order-created"));
+        }
+        view.declaration.owner.name = "elsewhere/gone".to_owned();
+        assert_eq!(rival(&had_it, Some(&view), &context).as_deref(), Some("shop/waited"));
+        assert_eq!(rival(&waiting, Some(&view), &context), None);
+    }
 }

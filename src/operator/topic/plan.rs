@@ -70,10 +70,10 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
             Err(NotUsable::Going(why)) => return Plan::ClusterGoing(why),
             Err(NotUsable::NotReady(why)) => return Plan::ClusterNotReady(why),
         };
-    // Of two that were made in one second, the one that has the name keeps it.
-    if let Some(older) = observed.older.as_ref().filter(|_| !has_it(topic, observed)) {
+    // Of two that were made in one second, the one that has the name keeps it. Which that is, only a broker can say.
+    if let Some(rival) = observed.rival.as_ref().filter(|_| observed.link.is_some() && !has_it(topic, observed)) {
         return Plan::Conflict(format!(
-            "topic {} of cluster {} belongs to the older Topic {older}; give this one another name, or delete it",
+            "topic {} of cluster {} belongs to Topic {rival}; give this one another name, or delete it",
             topic.name, topic.cluster
         ));
     }
@@ -237,12 +237,17 @@ mod tests {
     #[tokio::test]
     async fn of_two_topics_of_one_name_the_younger_one_does_nothing_and_says_who_has_it() {
         let mut observed = observed(None);
-        observed.older = Some("shop/first".to_owned());
+        observed.rival = Some("shop/first".to_owned());
         let Plan::Conflict(sentence) = next(&topic(SPEC), &observed) else { panic!("no conflict") };
-        assert!(sentence.contains("older Topic shop/first"), "{sentence}");
+        assert!(sentence.contains("belongs to Topic shop/first"), "{sentence}");
         let topic = topic(SPEC);
         observed.link = Some(Link::to_nobody(Some(topic_view(&topic))));
         assert!(matches!(next(&topic, &observed), Plan::Settled { .. }), "who has the name keeps it");
+        observed.link = None;
+        assert!(
+            matches!(next(&topic, &observed), Plan::ClusterNotReady(_)),
+            "it is not told to go while nobody answers"
+        );
     }
 
     #[test]

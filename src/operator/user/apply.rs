@@ -128,7 +128,7 @@ async fn remove_user(user: &CheckedUser, observed: &Observed, link: &UserLink, d
     // Where this resource was to take it over and has not, a removal in its name alone would do nothing, and be a success. It is
     // never given up in the name of another: the password of that one would count for ever.
     if delete
-        && observed.older.is_none()
+        && observed.rival.is_none()
         && let Some(lost) = owner_that_is_gone(observed)
     {
         link.client.remove_user(&removal(user, &lost, true)).await?;
@@ -178,7 +178,7 @@ fn farewell(user: &CheckedUser, observed: &Observed, delete: bool) -> (&'static 
     if is_anothers && owner_that_is_gone(observed).is_none() {
         return not_owned("it stays as it is, with its connections, and who could log in still can");
     }
-    if is_anothers && (!delete || observed.older.is_some()) {
+    if is_anothers && (!delete || observed.rival.is_some()) {
         return not_owned("its own User is gone, and it is removed within half an hour");
     }
     let (reason, mut note) = match delete {
@@ -274,7 +274,7 @@ mod tests {
             };
             let observed = Observed {
                 cluster: formed(),
-                older: older.map(str::to_owned),
+                rival: older.map(str::to_owned),
                 living: vec!["uid-of-billing".to_owned(), "living".to_owned()],
                 link: Some(UserLink { client: UserLink::to_nobody().client.answered_by(broker), has_too_many: false }),
                 view: Some(UserView { name: "billing".to_owned(), declared: Some(declared) }),

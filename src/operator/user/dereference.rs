@@ -32,8 +32,8 @@ pub(crate) struct Observed {
     pub(crate) checked: Option<Cluster>,
     /// The whole namespace goes.
     pub(crate) namespace_going: bool,
-    /// An older user of the same name in the same cluster.
-    pub(crate) older: Option<String>,
+    /// A user of the same name in the same cluster that goes before this one.
+    pub(crate) rival: Option<String>,
     /// The uids of all users that there are for this cluster, or may be.
     pub(crate) living: Vec<String>,
     /// Its password; none where one is to be made, and a sentence where the spec's is not there.
@@ -114,11 +114,11 @@ async fn within(
     context: &Context,
 ) -> Result<Observed, ReconcileError> {
     let checked = resource.and_then(|resource| Some(endpoints::as_told(Cluster::check(resource).ok()?, resource)));
-    let (older, living) = others(user, context);
-    let mut observed = Observed { cluster, checked, older, living, ..Observed::default() };
+    let mut observed = Observed { cluster, checked, living: living(user, context), ..Observed::default() };
     if matches!(observed.cluster, ClusterState::Formed(_)) {
         ask(user, resource.and_then(recorded_id), context, &mut observed).await?;
     }
+    observed.rival = rival(user, observed.view.as_ref(), context);
     Ok(observed)
 }
 
@@ -191,16 +191,25 @@ fn text(secret: &Secret, key: &str) -> Result<String, String> {
         .ok_or_else(|| format!("what Secret {name} has under the key {key} must be UTF-8, of 1 to {MOST_BYTES} bytes"))
 }
 
-/// The older one of two users of one name; and the uids of all of the cluster.
-fn others(user: &CheckedUser, context: &Context) -> (Option<String>, Vec<String>) {
-    let mut all = context.users.state();
-    all.retain(|other| other.namespace().as_deref() == Some(&user.namespace) && other.spec.cluster == user.cluster);
-    let older = siblings::older(&all, &user.uid, |other| {
+/// Another user of the same name in the same cluster, where it goes first.
+fn rival(user: &CheckedUser, view: Option<&UserView>, context: &Context) -> Option<String> {
+    let all = context.users.select(|other| is_neighbour(other, user));
+    let owner = view.and_then(|view| view.declared.as_ref()?.owner.as_ref());
+    siblings::rival(&all, &user.uid, owner, |other| {
         other.spec.name.clone().unwrap_or_else(|| other.name_any()) == user.name
-    });
+    })
+}
+
+/// The uids of all users of the cluster.
+fn living(user: &CheckedUser, context: &Context) -> Vec<String> {
+    let all = context.users.select(|other| is_neighbour(other, user));
     // One that cannot be read may be of this cluster, and is not taken for gone.
     let unreadable = context.users.unreadable(&user.namespace);
-    (older, all.iter().filter_map(|other| other.uid()).chain(unreadable).collect())
+    all.iter().filter_map(|other| other.uid()).chain(unreadable).collect()
+}
+
+fn is_neighbour(other: &User, user: &CheckedUser) -> bool {
+    other.spec.cluster == user.cluster && other.metadata.namespace.as_deref() == Some(&user.namespace)
 }
 
 async fn ask(
@@ -222,10 +231,11 @@ async fn ask(
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::{Owner, UserDeclared};
     use serde_json::json;
 
     use super::*;
-    use crate::fixture::user;
+    use crate::fixture::{context_with_users, user, user_resource};
 
     const SPEC: &str = "{cluster: orders, passwordSecret: {name: billing, passwordKey: secret}}";
 
@@ -240,6 +250,23 @@ mod tests {
         Some(
             json!({"metadata": {"name": "billing", "uid": "u", "resourceVersion": "7", "labels": labels}, "data": data}),
         )
+    }
+
+    #[tokio::test]
+    async fn of_two_users_that_were_put_back_the_one_that_had_the_name_goes_first() {
+        let spec = "{cluster: orders, name: billing}";
+        // Of one age, and with the lower uid.
+        let mut waited = user_resource(spec);
+        (waited.metadata.name, waited.metadata.uid) = (Some("waited".to_owned()), Some("a".to_owned()));
+        // In another namespace no name counts.
+        let mut stranger = user_resource(spec);
+        (stranger.metadata.namespace, stranger.metadata.uid) = (Some("elsewhere".to_owned()), Some("0".to_owned()));
+        let context = context_with_users(vec![user_resource(spec), waited, stranger]);
+        let owner = Some(Owner { name: "shop/billing".to_owned(), uid: "before".to_owned() });
+        let declared = UserDeclared { owner, password_version: "1".to_owned(), permissions: Vec::new() };
+        let view = UserView { name: "billing".to_owned(), declared: Some(declared) };
+        assert_eq!(rival(&user(spec), Some(&view), &context), None);
+        assert_eq!(rival(&user(spec), None, &context).as_deref(), Some("shop/waited"));
     }
 
     #[test]

@@ -97,9 +97,9 @@ pub(crate) fn next(user: &CheckedUser, observed: &Observed) -> Plan {
         Ok(formed) => Ok(formed),
     };
     // Of two that were made in one second, the one that has the name keeps it.
-    if let Some(older) = observed.older.as_ref().filter(|_| !has_it(user, observed)) {
+    if let Some(rival) = observed.rival.as_ref().filter(|_| !has_it(user, observed)) {
         return Plan::Conflict(format!(
-            "user {} of cluster {} belongs to the older User {older}; give this one another name, or delete one of them",
+            "user {} of cluster {} belongs to User {rival}; give this one another name, or delete one of them",
             user.name, user.cluster
         ));
     }

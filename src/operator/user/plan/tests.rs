@@ -211,9 +211,9 @@ async fn a_secret_of_somebody_else_is_left_alone() {
 async fn a_name_has_one_owner() {
     let user = user(SPEC);
     let mut older = observed(SPEC, None);
-    older.older = Some("shop/first".to_owned());
+    older.rival = Some("shop/first".to_owned());
     let Plan::Conflict(sentence) = next(&user, &older) else { panic!("no conflict") };
-    assert!(sentence.contains("older User shop/first"), "{sentence}");
+    assert!(sentence.contains("belongs to User shop/first"), "{sentence}");
 
     older.view = Some(view(&user));
     assert!(!matches!(next(&user, &older), Plan::Conflict(_)), "who has the name keeps it");
