@@ -292,6 +292,8 @@ impl Inner {
             }
             told.push(passed_over(ordinal));
         }
+        let equal = others.iter().filter(|it| matches!(it.2, Found::Itself(last, _) if last == own_last));
+        let first = equal.map(|it| it.1).min().filter(|ordinal| *ordinal < self.settings.ordinal);
         for (_, ordinal, found) in others {
             told.push(match found {
                 Found::Itself(last, _) if last > own_last => return refused(has_more_at(ordinal)),
@@ -340,6 +342,13 @@ impl Inner {
                      still. Where it comes back later, its data is set aside, and it comes in as a new one"
                 ),
             });
+        }
+        // Two that are asked at one time must not both go on.
+        if let Some(ordinal) = first {
+            return refused(format!(
+                "broker {ordinal} has as much of the catalogue as this one, and comes first; ask that one. Where it cannot go \
+                 on, mend what it names; or stop it, which loses what only it has, and ask here again"
+            ));
         }
         Ok((left, told))
     }

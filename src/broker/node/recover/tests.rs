@@ -198,6 +198,29 @@ async fn a_node_that_missed_new_voters_says_to_wait_only_where_those_that_are_th
     }
 }
 
+/// Both may be asked at one time, and would go on as two clusters.
+#[tokio::test]
+async fn of_two_nodes_that_have_as_much_only_the_one_with_the_lower_ordinal_goes_on() {
+    // Ports are the ordinals of others.
+    for (ordinal, goes_on) in [(0, true), (100_000, false)] {
+        let peer_address = "127.0.0.1:{ordinal}".to_owned();
+        let node = node_with(Settings { ordinal, peer_address, ..settings(&SimulatedDisk::new(1)) }).await;
+        node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        let group = fixture::catalogue_of(&node).await;
+        group.initialize((1..=5).collect()).await.unwrap();
+        fixture::until(|| !group.view().sides.is_empty()).await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let place = u32::from(listener.local_addr().unwrap().port());
+        node.spawn(link::listen(Box::new(listener), Arc::new(Has(2, group.last_entry(), (1..=5).collect()))));
+        let named = format!("broker {place} has as much");
+        match node.who_is_left(&BTreeMap::from([(1, ordinal), (2, place)]), &group).await {
+            Ok((left, _)) if goes_on => assert_eq!(left, BTreeSet::from([1, 2])),
+            Err(PlacementRefusal::Refused(why)) if !goes_on => assert!(why.starts_with(&named), "{why}"),
+            told => panic!("at {ordinal}: {told:?}"),
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_cluster_does_not_go_on_without_a_node_that_the_last_dry_run_named() {
     // Ports are the ordinals.
