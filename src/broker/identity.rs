@@ -129,6 +129,11 @@ impl Membership {
         format!("{formed}#{}-{uuid}", times + 1)
     }
 
+    /// The cluster went on by that node, when it did last.
+    pub(crate) fn went_on_by(&self, uuid: &str) -> bool {
+        self.cluster_id.ends_with(uuid)
+    }
+
     /// The cluster of that name went on as this one since.
     pub(crate) fn is_later_than(&self, cluster_id: &str) -> bool {
         let ((formed, times), (other, before)) = (parted(&self.cluster_id), parted(cluster_id));

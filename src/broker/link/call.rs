@@ -73,6 +73,8 @@ pub(crate) enum Call {
     WasRemoved,
     /// Are you in step with a majority of the catalogue? An earlier version refuses that.
     IsCurrent,
+    /// The cluster goes on by me, and I am started again for that: do not take me for gone. An earlier version refuses that.
+    GoesOn { ordinal: u32 },
 }
 
 impl Call {
@@ -172,6 +174,10 @@ pub(crate) enum Reply {
     Removed(bool),
     /// Whether the one who was asked is in step with a majority of the catalogue.
     Current(bool),
+    /// The cluster goes on by me; what becomes of you cannot be said yet. To an earlier version this is no answer.
+    GoesOn {
+        ordinal: u32,
+    },
 }
 
 /// A consumer, as it is attached.

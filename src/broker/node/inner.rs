@@ -105,6 +105,8 @@ pub(crate) struct Inner {
     pub(super) damage: Mutex<Option<Record>>,
     /// The nodes with which the cluster would have gone on, by the last dry run of a recovery.
     pub(super) left_at_dry_run: Mutex<BTreeSet<NodeId>>,
+    /// The ordinal of the node that said last that the cluster goes on by it, and when.
+    pub(super) rival_heard: Mutex<Option<(u32, Instant)>>,
     pub(super) scrubbed: Mutex<ScrubFigures>,
     /// Archives what this node leads, where anything is archived.
     pub(super) archiver: Option<Arc<Archiver>>,
@@ -187,6 +189,7 @@ impl Inner {
             turns_to_fill: Semaphore::new(1),
             damage: Mutex::new(damage),
             left_at_dry_run: Mutex::default(),
+            rival_heard: Mutex::default(),
             scrubbed: Mutex::default(),
             archiver,
             jobs: Jobs::default(),

@@ -43,6 +43,7 @@
 //! | `inherit.rs` | a shard in the place of one of which too little is left, made of that |
 //! | `offsets.rs` | how logs skip offsets where they may have lost their ends |
 //! | `recover.rs` | a cluster that lost most of its volumes, and goes on with what is left |
+//! | `rivals.rs` | how it does not go on by a second node while the first is started again |
 //! | `scrubbing.rs` | how damage is looked for in what nobody reads, and when the node ends for it |
 //! | `heal.rs` | the end of what follows damage |
 //! | `archive.rs` | what this node archives |
@@ -109,6 +110,7 @@ mod removals;
 mod renewal;
 mod requests;
 mod restore;
+mod rivals;
 mod scrubbing;
 mod search;
 mod shard_queues;

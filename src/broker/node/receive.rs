@@ -243,6 +243,10 @@ impl Inner {
                 Reply::Shard { there, stuck, last, sides, had }
             }
             Call::WhatBecame { cluster_id, node, uuid } => self.what_became(&cluster_id, node, &uuid),
+            Call::GoesOn { ordinal } => {
+                self.note_rival(ordinal);
+                Reply::Done
+            }
             Call::WasRemoved => Reply::Removed(self.was_removed().await.map_err(|error| error.to_string())?),
             Call::HasSession { run, session } => Reply::Session { open: self.has_session(run, session) },
             Call::Linked => {

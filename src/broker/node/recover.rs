@@ -166,6 +166,11 @@ fn passed_over(ordinal: u32) -> String {
     )
 }
 
+/// Whether a node says that the cluster went on, and whether it did with the one who asked.
+fn has_gone_on(reply: &Reply) -> bool {
+    matches!(reply, Reply::Joined { .. } | Reply::Left(true))
+}
+
 /// What was decided, as the catalogue is told.
 fn decided(Next { cluster_id, with }: Next) -> Command {
     Command::GoOnWith { cluster_id, nodes: with }
@@ -263,9 +268,10 @@ impl Inner {
         let (others, became, added) =
             tokio::join!(join_all(others), self.ask_others(), self.added_since(nodes, own_last));
         let refused = |reason: String| Err(PlacementRefusal::Refused(reason));
-        if became.is_some() {
+        if became.iter().any(has_gone_on) {
             return refused("the cluster went on by another broker already; this one comes in again by itself".into());
         }
+        self.has_no_rival(&became)?;
         let there = others.iter().filter(|(_, _, found)| matches!(found, Found::Itself(..))).map(|(node, ..)| *node);
         let left: BTreeSet<NodeId> = there.chain([own]).collect();
         let sides = group.view().sides;
@@ -472,12 +478,13 @@ impl Inner {
         let this = self.itself.upgrade().ok_or_else(stops)?;
         let (tell, told) = oneshot::channel();
         self.spawn(async move {
+            let with = next.with.clone();
             let noted = this.change_identity(|identity| identity.next = Some(next)).await;
             let is_noted = noted.is_ok();
             // Nobody may wait for it any more.
             let _ = tell.send(noted);
             if is_noted {
-                sleep(HEARD_WITHIN).await;
+                tokio::join!(sleep(HEARD_WITHIN), this.say_it_goes_on(&with));
                 this.store.give_up(why);
             }
         });
@@ -498,7 +505,7 @@ impl Inner {
     /// Says to a node what became of its cluster, where that went on as the one of this node since.
     pub(super) fn what_became(&self, cluster_id: &str, node: NodeId, uuid: &str) -> Reply {
         let own = self.identity().membership.filter(|own| own.is_later_than(cluster_id));
-        let Some(own) = own else { return Reply::NotLeader };
+        let Some(own) = own else { return self.whether_it_goes_on(cluster_id) };
         let is_node = self.catalogue(|catalogue| {
             let record = catalogue.records.nodes.get(&node).filter(|record| record.uuid == uuid && !record.replaced);
             // A copy that is being filled may be of before.
@@ -508,21 +515,21 @@ impl Inner {
         match is_node {
             Ok(Some(true)) if is_current => Reply::Joined { cluster_id: own.cluster_id, node, peers: own.peers },
             Ok(Some(false)) => Reply::Left(true),
-            _ => Reply::NotLeader,
+            _ => self.whether_it_goes_on(cluster_id),
         }
     }
 
-    /// Asks the others what became of the cluster; gives what one says that went on.
-    async fn ask_others(&self) -> Option<Reply> {
+    /// Asks the others what became of the cluster.
+    async fn ask_others(&self) -> Vec<Reply> {
         let identity = self.identity();
-        let membership = identity.membership?;
+        let Some(membership) = identity.membership else { return Vec::new() };
         // They take no node of before for one of theirs.
         let hello = Hello { cluster_id: String::new(), node: 0, ..self.hello() };
         let (cluster_id, node) = (membership.cluster_id, membership.node);
         let call = Call::WhatBecame { cluster_id, node, uuid: identity.uuid };
         let others = membership.peers.iter().filter(|(peer, _)| *peer != node);
         let asked = join_all(others.map(|(_, ordinal)| self.ask_at(*ordinal, &hello, &call))).await;
-        asked.into_iter().flatten().find(|reply| matches!(reply, Reply::Joined { .. } | Reply::Left(true)))
+        asked.into_iter().flatten().collect()
     }
 
     /// Asks again and again, while this node has no majority, whether its cluster went on without one, and follows it.
@@ -532,7 +539,7 @@ impl Inner {
             // As long as a new voter is waited for that is away.
             sleep(self.settings.timing.away).await;
             let is_current = self.catalogue.get().is_some_and(|open| open.currency.is_current());
-            let became = if is_current { None } else { self.ask_others().await };
+            let became = if is_current { None } else { self.ask_others().await.into_iter().find(has_gone_on) };
             let followed = match became {
                 Some(Reply::Joined { cluster_id, .. }) => {
                     let next = Next { cluster_id, with: BTreeSet::new() };

@@ -98,7 +98,7 @@ async fn two_brokers_that_are_left_of_five_go_on_with_what_either_has() {
         for ordinal in [1, 2, 4] {
             cluster.start(ordinal).await;
         }
-        // Whoever has less of the catalogue's log says so.
+        // Whoever has less of the catalogue's log says so, or as much and the higher ordinal.
         let mut left = [(0, 3), (3, 0)].into_iter().cycle();
         let (by, other, found) = loop {
             let (by, other) = left.next().unwrap();
@@ -107,7 +107,14 @@ async fn two_brokers_that_are_left_of_five_go_on_with_what_either_has() {
             }
         };
         assert!(found.others.iter().any(|it| it.ends_with("has its data, and goes on with it")), "{found:?}");
-        cluster.starts_again(by).await;
+        // As by a loop over all pods: the other one is asked too, before the first has ended and before it is back.
+        assert!(cluster.node(other).recover(false).await.is_err());
+        let failure = cluster.node(by).failure();
+        until("its process ends", || failure.borrow().is_some()).await;
+        cluster.stop(by).await;
+        let refusal = cluster.node(other).recover(false).await.unwrap_err().to_string();
+        assert!(refusal.starts_with(&format!("the cluster goes on by broker {by}")), "{refusal}");
+        cluster.start(by).await;
         let why = cluster.starts_again(other).await;
         assert!(why.contains("which this one follows"), "{why}");
         cluster.all_are_in().await;
