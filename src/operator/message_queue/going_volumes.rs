@@ -14,8 +14,8 @@ use crate::{
 pub(super) enum Purpose {
     /// There are to be fewer.
     FewerBrokers,
-    /// They are to have smaller volumes, and there are so many meanwhile.
-    SmallerVolumes(u32),
+    /// They are to have smaller volumes. Brokers beyond those that are asked for go only afterwards, and get their share until then.
+    SmallerVolumes,
 }
 
 /// Whether a broker has a pod on a volume that holds something, and goes with that pod.
@@ -34,15 +34,15 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
         Step::Wait(_) | Step::Remove(_) => None,
         _ => return step,
     };
-    let brokers = match purpose {
-        Purpose::FewerBrokers => cluster.replicas,
-        Purpose::SmallerVolumes(brokers) => brokers,
+    let stays = |ordinal: u32| match purpose {
+        Purpose::FewerBrokers => ordinal < cluster.replicas,
+        Purpose::SmallerVolumes => true,
     };
     let (mut emptied, others): (Vec<&NodeView>, Vec<&NodeView>) =
         view.nodes.iter().partition(|node| node.draining || begun == Some(node.ordinal));
     // What is on a deleted volume already is no worse off anywhere else.
     emptied.retain(|node| observed.claims.get(&node.ordinal).is_none_or(|it| it.metadata.deletion_timestamp.is_none()));
-    let going = others.iter().filter(|node| node.ordinal < brokers && goes(observed, node.ordinal));
+    let going = others.iter().filter(|node| stays(node.ordinal) && goes(observed, node.ordinal));
     let claims: Vec<String> = going.map(|node| names::claim(&cluster.name, node.ordinal)).collect();
     if emptied.is_empty() || claims.is_empty() || !may_take_majority(claims.len(), view) {
         return step;
@@ -58,7 +58,7 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
     };
     match purpose {
         Purpose::FewerBrokers => Step::Refused { why: why("no broker is taken out", "replicas"), undo },
-        Purpose::SmallerVolumes(_) => Step::TooFull { why: why("no volume is replaced", "storage.size"), undo },
+        Purpose::SmallerVolumes => Step::TooFull { why: why("no volume is replaced", "storage.size"), undo },
     }
 }
 
@@ -143,5 +143,11 @@ mod tests {
         last(&mut seen).draining = true;
         last(&mut seen).replicas = 0;
         assert_eq!(step(3, "1Gi", &seen), Step::Remove(2), "two deleted ones do not wait for each other");
+    }
+
+    #[test]
+    fn a_deleted_volume_gets_no_share_of_another_though_its_broker_is_to_go_afterwards() {
+        let refused = step(2, "1Gi", &observed(&[1], &[2]));
+        assert!(matches!(&refused, Step::TooFull { why, .. } if why.contains("deleted data-orders-2,")), "{refused:?}");
     }
 }

@@ -136,7 +136,7 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let stale = emptied.map(|(ordinal, _)| *ordinal).min();
     let started = |brokers: u32| stale.map_or(brokers, |stale| brokers.min(stale)).max(needed);
     if let Some((brokers, step)) = shrink::next(cluster, observed, view, &members) {
-        let step = going_volumes::heed(cluster, observed, view, Purpose::SmallerVolumes(brokers), step);
+        let step = going_volumes::heed(cluster, observed, view, Purpose::SmallerVolumes, step);
         return Scale { replicas: started(brokers), step: clear(observed, &members).unwrap_or(step) };
     }
     // Only before one is emptied: what moves is there twice for a while.
