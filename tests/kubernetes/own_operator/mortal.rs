@@ -46,6 +46,7 @@ async fn an_operator_that_is_killed_again_and_again_brings_everything_to_its_end
     let since = Instant::now();
     world.kubectl(&["scale", "mq/orders", "--replicas=4"]);
     world.condition::<MessageQueue>("orders", "ScaleComplete", ("True", "AllRunning"), SLOWLY).await;
+    world.condition::<MessageQueue>("orders", "ReplicationHealthy", ("True", "AllServing"), SLOWLY).await;
     mortal.told("3 to 4 brokers", since);
 
     let since = Instant::now();
