@@ -130,6 +130,13 @@ pub(crate) fn context_with_topics(all: Vec<Topic>) -> (Context, mpsc::Receiver<O
     context_of(Stores { clusters: resources().0, topics, users: resources().0, backups: resources().0 })
 }
 
+/// That of an operator which asks through this client, and whose watches know of nothing.
+pub(crate) fn context_with_client(client: Client) -> Context {
+    let stores =
+        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
+    Context::new(client, settings(), stores).0
+}
+
 fn context_of(stores: Stores) -> (Context, mpsc::Receiver<ObjectRef<Topic>>) {
     let nobody =
         |_: http::Request<Body>| async { Err::<http::Response<Body>, tower::BoxError>("no route to host".into()) };

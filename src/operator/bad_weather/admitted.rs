@@ -12,11 +12,8 @@ use super::{
     says, under,
 };
 use crate::{
-    context::Context,
-    fixture::settings,
+    fixture::context_with_client,
     message_queue::{dereference, recipe, reconcile},
-    metrics::Stores,
-    watched::resources,
 };
 
 const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/orders";
@@ -50,9 +47,7 @@ async fn an_image_that_admission_takes_from_a_mirror_holds_nothing_up() {
 async fn trials_go_by_the_image_that_was_written_also_after_a_restart_of_the_operator() {
     let server = with_mirror();
     for _ in 0..2 {
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Arc::new(Context::new(server.client(), settings(), stores).0);
+        let context = Arc::new(context_with_client(server.client()));
         let cluster: Arc<MessageQueue> = Arc::new(serde_json::from_value(server.cluster()).unwrap());
         Box::pin(reconcile(Arc::clone(&cluster), Arc::clone(&context))).await.unwrap();
         let set = dereference::read(&cluster, &context).await.unwrap().stateful_set.unwrap();

@@ -15,12 +15,10 @@ use super::{
 };
 use crate::{
     context::Context,
-    fixture::{settings, topic_resource, user_resource},
+    fixture::{context_with_client, topic_resource, user_resource},
     message_queue::{apply, dereference::Observed, reconcile},
-    metrics::Stores,
     names::{BACKUP_FINALIZER, TOPIC_FINALIZER, USER_FINALIZER, VOLUMES_FINALIZER},
     objects::{Kind, Object},
-    watched::resources,
 };
 
 /// A user `billing` of the cluster.
@@ -372,9 +370,7 @@ async fn volumes_stay_where_their_cluster_is_deleted_without_what_it_owns() {
 }
 
 fn context_of(server: &Arc<ApiServer>) -> Context {
-    let stores =
-        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-    Context::new(server.client(), settings(), stores).0
+    context_with_client(server.client())
 }
 
 #[tokio::test(start_paused = true)]

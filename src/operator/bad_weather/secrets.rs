@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    fixture::{resource, settings, user_resource},
+    fixture::{context_with_client, resource, settings, user_resource},
     message_queue::{apply, dereference},
     metrics::Stores,
     names::FIELD_MANAGER,
@@ -27,9 +27,7 @@ use crate::{
 #[tokio::test(start_paused = true)]
 async fn a_password_that_was_changed_since_it_was_read_is_not_put_back() {
     let server = ApiServer::new(Weather::Fine);
-    let stores =
-        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-    let (context, _) = Context::new(server.client(), settings(), stores);
+    let context = context_with_client(server.client());
     let name = "orders-default-user";
     let path = format!("/api/v1/namespaces/shop/secrets/{name}");
     let secret = |password: &str| json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": {"password": password}});
@@ -47,9 +45,7 @@ async fn a_password_that_was_changed_since_it_was_read_is_not_put_back() {
 #[tokio::test(start_paused = true)]
 async fn a_password_that_was_deleted_since_it_was_read_is_not_put_back() {
     let server = ApiServer::new(Weather::Fine);
-    let stores =
-        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-    let (context, _) = Context::new(server.client(), settings(), stores);
+    let context = context_with_client(server.client());
     let name = "orders-user-billing";
     let path = format!("/api/v1/namespaces/shop/secrets/{name}");
     let secret =
@@ -66,9 +62,7 @@ async fn a_password_that_was_deleted_since_it_was_read_is_not_put_back() {
 #[tokio::test(start_paused = true)]
 async fn a_name_that_no_secret_can_have_does_not_ask_for_all_of_them() {
     let server = ApiServer::new(Weather::Fine);
-    let stores =
-        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-    let context = Arc::new(Context::new(server.client(), settings(), stores).0);
+    let context = Arc::new(context_with_client(server.client()));
 
     let resource = user_resource("{cluster: orders, passwordSecret: {name: '?limit=500'}}");
     server.keep("/apis/ferrymq.io/v1alpha1/namespaces/shop/users/billing", serde_json::to_value(&resource).unwrap());
@@ -128,9 +122,7 @@ async fn a_user_says_that_the_secret_for_its_clients_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_new_cluster_gets_nothing_of_the_secrets_that_were_in_its_way() {
     let server = ApiServer::new(Weather::Fine);
-    let stores =
-        Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-    let (context, _) = Context::new(server.client(), settings(), stores);
+    let context = context_with_client(server.client());
     let cluster: MessageQueue = serde_json::from_value(server.cluster()).unwrap();
     let names = ["orders-default-user", "orders-token", "orders-internal-ca"];
     for name in names {

@@ -53,10 +53,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{resource, settings},
+        fixture::{context_with_client, resource},
         message_queue::publish,
-        metrics::Stores,
-        watched::resources,
     };
 
     fn status(ready: &str, reason: Reason, message: &str) -> MessageQueueStatus {
@@ -90,9 +88,7 @@ mod tests {
                 Ok::<_, BoxError>(Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()))?)
             }
         });
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(server, "shop"), settings(), stores).0;
+        let context = context_with_client(Client::new(server, "shop"));
         publish(&cluster, status("True", Reason::AllServing, "now"), &context).await.unwrap();
         let told = told.lock().unwrap();
         told.iter().filter(|event| event["reason"] == "DrainsUnsafe").count()

@@ -173,11 +173,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{
-        fixture::{resource, rolling, settings, shard, view},
-        metrics::Stores,
-        watched::resources,
-    };
+    use crate::fixture::{context_with_client, resource, rolling, shard, view};
 
     /// Of an operator whose API server answers so for each address.
     fn answered(answer: impl Fn(&str) -> Value + Send + 'static) -> Context {
@@ -185,9 +181,7 @@ mod tests {
             let body = Body::from(answer(&request.uri().to_string()).to_string().into_bytes());
             std::future::ready(Ok::<_, tower::BoxError>(http::Response::new(body)))
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0
+        context_with_client(Client::new(tower::service_fn(server), "shop"))
     }
 
     #[tokio::test]

@@ -352,11 +352,7 @@ mod tests {
     use kube::{Client, client::Body};
 
     use super::*;
-    use crate::{
-        fixture::{node, resource, settings},
-        metrics::Stores,
-        watched::resources,
-    };
+    use crate::fixture::{context_with_client, node, resource};
 
     fn claims_with(metadata: &Value) -> BTreeMap<u32, PersistentVolumeClaim> {
         let mut claim: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": metadata})).unwrap();
@@ -426,9 +422,7 @@ mod tests {
                 Ok::<_, tower::BoxError>(http::Response::new(Body::from(claim)))
             }
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let (context, _) = Context::new(Client::new(tower::service_fn(server), "default"), settings(), stores);
+        let context = context_with_client(Client::new(tower::service_fn(server), "default"));
         let brokers = said.iter().map(|&(ordinal, id)| (ordinal, Ok(node(ordinal, Phase::Starting, Some(id)))));
         let observed = Observed { claims: claims.clone(), brokers: brokers.collect(), ..Observed::default() };
         assert!(release(resource, &observed, &context).await.is_none());

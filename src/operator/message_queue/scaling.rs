@@ -264,11 +264,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::{
-        fixture::{resource, rolling, settings},
-        metrics::Stores,
-        watched::resources,
-    };
+    use crate::fixture::{context_with_client, resource, rolling};
 
     #[tokio::test]
     async fn a_later_claim_of_the_same_name_is_not_marked_as_emptied() {
@@ -282,9 +278,7 @@ mod tests {
             let answer = http::Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
             Ok::<_, tower::BoxError>(answer.unwrap())
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let context = context_with_client(Client::new(tower::service_fn(server), "shop"));
         let (resource, mut observed) = (resource("{storage: {size: 1Gi}}"), rolling(["new", "new", "new"]));
         for (read, is_refused) in [("7", true), ("8", false)] {
             observed.claims.get_mut(&2).unwrap().metadata.resource_version = Some(read.to_owned());
@@ -315,9 +309,7 @@ mod tests {
                 Ok::<_, tower::BoxError>(answer.unwrap())
             }
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let context = context_with_client(Client::new(tower::service_fn(server), "shop"));
         let (resource, mut observed) = (resource("{storage: {size: 1Gi}}"), rolling(["new", "new", "new"]));
         for (read, volume, goes) in [("7", None, false), ("8", None, true), ("7", Some("v"), true)] {
             let metadata = json!({"name": "data-orders-3", "resourceVersion": read});

@@ -79,16 +79,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        context::Context,
-        fixture::{cluster, node, resource, rolling, settings},
+        fixture::{cluster, context_with_client, node, resource, rolling, settings},
         message_queue::{
             act::{self, Done},
             machines::OnLostMachine,
             plan::{self, Plan},
             scale,
         },
-        metrics::Stores,
-        watched::resources,
     };
 
     const THREE: &str = "{replicas: 3, storage: {size: 1Gi}}";
@@ -141,9 +138,7 @@ mod tests {
             let answer = http::Response::new(Body::from(done.to_string().into_bytes()));
             std::future::ready(Ok::<_, tower::BoxError>(answer))
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let context = context_with_client(Client::new(tower::service_fn(server), "shop"));
         let observed = lost(Value::Null);
         let (resource, plan) = (observed.resource.as_ref().unwrap(), planned(&observed));
         act::carry_out(resource, &cluster(THREE), &observed, &plan, &context, &mut Done::default()).await.unwrap();

@@ -71,10 +71,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{cluster, node, resource, rolling, settings},
+        fixture::{cluster, context_with_client, node, resource, rolling},
         message_queue::act::own_serving,
-        metrics::Stores,
-        watched::resources,
     };
 
     const THREE: &str = "{replicas: 3, storage: {size: 1Gi}}";
@@ -95,9 +93,7 @@ mod tests {
             let answer = http::Response::new(Body::from(claim.clone().into_bytes()));
             std::future::ready(Ok::<_, tower::BoxError>(answer))
         };
-        let stores =
-            Stores { clusters: resources().0, topics: resources().0, users: resources().0, backups: resources().0 };
-        let context = Context::new(Client::new(tower::service_fn(server), "shop"), settings(), stores).0;
+        let context = context_with_client(Client::new(tower::service_fn(server), "shop"));
         let (mut resource, mut observed) = (resource(THREE), rolling(["new", "new", "new"]));
         let formation = json!({"clusterId": "c", "time": "2026-11-22T12:00:00Z", "complete": true});
         resource.status.get_or_insert_default().formation = from_value(formation).unwrap();
