@@ -1,23 +1,22 @@
 //! Queues that are logs, and the partitions of topics.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashSet},
     fmt,
     num::NonZeroU32,
-    sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
 use ferrymq_core::LogDeclaration;
-use ferrymq_queue::{QueueId, partition_of};
+use ferrymq_queue::QueueId;
 use serde::{Deserialize, Serialize};
 
 use super::{
     Catalogue,
     apply::{denied, no_virtual_host},
     command::{Answer, Denied, KindName},
+    partitions::Partition,
     records::TopicSpec,
-    state::Target,
 };
 
 /// The most partitions that a topic may have: for each there is something to do and to keep, however few bytes asked for them.
@@ -76,29 +75,6 @@ impl LogRecords {
     }
 }
 
-/// A partition's queue and shard; none where somebody deleted it.
-type Partition = Option<Target>;
-
-/// The partitions of topics, by virtual host and name of the exchange.
-#[derive(Default)]
-pub(super) struct Partitions {
-    topics: HashMap<String, HashMap<String, Vec<Partition>>>,
-}
-
-impl Partitions {
-    /// Those of a topic, in the order of their numbers; empty where it has none.
-    fn of(&self, host: &str, topic: &str) -> &[Partition] {
-        self.topics.get(host).and_then(|topics| topics.get(topic)).map(Vec::as_slice).unwrap_or_default()
-    }
-
-    /// The partition that has this name, as `partition_name` gives it.
-    fn named(&mut self, host: &str, name: &str) -> Option<&mut Partition> {
-        let (topic, number) = name.rsplit_once('-')?;
-        let number: u32 = number.parse().ok().filter(|number| partition_name(topic, *number) == name)?;
-        self.topics.get_mut(host)?.get_mut(topic)?.get_mut(number as usize)
-    }
-}
-
 /// The name of a topic's partition.
 pub(crate) fn partition_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
@@ -115,30 +91,6 @@ impl Catalogue {
         self.logs.topics.get(&(topic.virtual_host.clone(), topic.name.clone())).copied()
     }
 
-    /// The partition that a message goes to, where its exchange is a topic's that has partitions and the partition is there.
-    ///
-    /// # Errors
-    ///
-    /// How many there are, where there is none of the number that is wanted.
-    pub(super) fn partition_for(
-        &self,
-        (host, exchange, key): (&str, &str, &str),
-        wanted: Option<u32>,
-        turn: &AtomicU32,
-    ) -> Result<Partition, u32> {
-        let partitions = self.partitions.of(host, exchange);
-        let Some(count) = u32::try_from(partitions.len()).ok().and_then(NonZeroU32::new) else {
-            return Ok(None);
-        };
-        let partition = match wanted {
-            Some(wanted) if wanted >= count.get() => return Err(count.get()),
-            Some(wanted) => wanted,
-            None if key.is_empty() => turn.fetch_add(1, Ordering::Relaxed) % count,
-            None => partition_of(key.as_bytes(), count),
-        };
-        Ok(partitions.get(partition as usize).copied().flatten())
-    }
-
     /// Whether one of these queues is a partition of a topic.
     pub(crate) fn has_partition_among(&self, host: &str, topic: &str, queues: &HashSet<QueueId>) -> bool {
         self.partitions.of(host, topic).iter().flatten().any(|(queue, _)| queues.contains(queue))
@@ -151,8 +103,7 @@ impl Catalogue {
 
     /// The queues that are partitions, of whichever topic.
     pub(crate) fn all_partitions(&self) -> HashSet<QueueId> {
-        let partitions = self.partitions.topics.values().flat_map(HashMap::values);
-        partitions.flatten().flatten().map(|(queue, _)| *queue).collect()
+        self.partitions.all().collect()
     }
 
     pub(super) fn declare_log(&mut self, host: &str, name: &str, mirrors: Option<u8>, retention: Retention) -> Answer {
@@ -174,11 +125,8 @@ impl Catalogue {
     /// A log was made or deleted, by whomever: where it has the name of a topic's partition, it is that.
     fn index_partition(&mut self, host: &str, name: &str) {
         let now = self.partition(host, name);
-        if let Some(partition) = self.partitions.named(host, name) {
-            *partition = now;
-            if let Some((topic, _)) = name.rsplit_once('-') {
-                self.comparisons.forget(host, topic);
-            }
+        if let Some(topic) = self.partitions.replace(host, name, now) {
+            self.comparisons.forget(host, topic);
         }
     }
 
@@ -320,7 +268,7 @@ impl Catalogue {
         let partitions = 0..log.map_or(0, |log| log.partitions.get());
         let partitions: Vec<Partition> =
             partitions.map(|partition| self.partition(host, &partition_name(topic, partition))).collect();
-        self.partitions.topics.entry(host.to_owned()).or_default().insert(topic.to_owned(), partitions);
+        self.partitions.insert(host, topic, partitions);
     }
 
     /// Looks up where all partitions are.
@@ -340,20 +288,21 @@ impl Catalogue {
     /// A topic is gone, and so is its exchange.
     pub(super) fn forget_topic_log(&mut self, host: &str, topic: &str) {
         self.logs.topics.remove(&(host.to_owned(), topic.to_owned()));
-        if let Some(topics) = self.partitions.topics.get_mut(host) {
-            topics.remove(topic);
-        }
+        self.partitions.remove(host, topic);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::{sync::atomic::AtomicU32, time::Instant};
 
     use ferrymq_core::ExchangeKind;
+    use ferrymq_queue::partition_of;
 
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, NodeRecord, Routed, TopicQueueSpec, timing::fastest};
+    use crate::catalogue::{
+        BindingRecord, CatalogueMachine, Command, NodeRecord, Routed, TopicQueueSpec, timing::fastest,
+    };
 
     fn formed() -> CatalogueMachine {
         let (mut machine, _) = CatalogueMachine::new();
@@ -412,6 +361,58 @@ mod tests {
         assert_eq!(in_turns.collect::<Vec<_>>(), ["life-0", "life-1", "life-2", "life-3", "life-0"]);
         let refused = catalogue.route(("/", "life", "k"), Some(4), &turn);
         assert!(matches!(refused, Routed::NoPartition { partitions: 4 }), "{refused:?}");
+    }
+
+    /// A topic of four partitions, of which `life-1` and the queue `paid` are bound by a key that belongs to another one.
+    fn with_bound_partition(kind: ExchangeKind) -> (CatalogueMachine, String) {
+        let mut machine = formed();
+        let catalogue = &mut machine.catalogue;
+        let log = TopicLogSpec { partitions: 4.try_into().unwrap(), retention: Retention::default() };
+        let topic = TopicSpec { kind, ..topic(&["paid"]) };
+        catalogue.apply(Command::DeclareTopicWithLog { topic, empty: Vec::new(), log });
+        // One that was made again counts as well.
+        catalogue.apply(Command::DeleteQueue { virtual_host: "/".into(), name: "life-1".into(), id: None });
+        let (virtual_host, name) = ("/".into(), "life-1".into());
+        catalogue.apply(Command::DeclareLog { virtual_host, name, mirrors: None, retention: log.retention });
+        let key = (0..100).map(|key| key.to_string()).find(|key| partition_of(key.as_bytes(), log.partitions) == 2);
+        let key = key.unwrap();
+        for queue in ["paid", "life-1"] {
+            let binding = BindingRecord { exchange: "life".into(), queue: queue.into(), key: key.clone() };
+            assert_eq!(catalogue.apply(Command::Bind { virtual_host: "/".into(), binding }), Answer::Done);
+        }
+        (machine, key)
+    }
+
+    #[test]
+    fn at_a_direct_exchange_a_message_is_in_one_partition_also_where_one_is_bound() {
+        let (machine, key) = with_bound_partition(ExchangeKind::Direct);
+        let (catalogue, turn) = (&machine.catalogue, AtomicU32::new(0));
+        assert_eq!(routed(catalogue, &key, None, &turn), ["paid", "life-1"]);
+        assert_eq!(routed(catalogue, &key, Some(1), &turn), ["paid", "life-1"]);
+        assert_eq!(routed(catalogue, &key, Some(3), &turn), ["paid", "life-3"]);
+        // Only `paid` is bound by that.
+        let of_key = format!("life-{}", partition_of(b"#", 4.try_into().unwrap()));
+        assert_eq!(routed(catalogue, "#", None, &turn), ["paid", of_key.as_str()]);
+    }
+
+    #[test]
+    fn a_message_that_is_in_a_partition_is_not_routed_anew_to_one_that_was_bound_since() {
+        let (machine, key) = with_bound_partition(ExchangeKind::Direct);
+        let routed = machine.catalogue.route(("/", "life", key.as_str()), None, &AtomicU32::new(0));
+        let Routed::To(queues) = routed else { panic!("not routed") };
+        let found = queues.without_partition().find_within(usize::MAX, &key).unwrap();
+        let names: Vec<&str> = found.iter().map(|(id, _)| machine.catalogue.queue_by_id(*id).unwrap().1).collect();
+        assert_eq!(names, ["paid"]);
+    }
+
+    #[test]
+    fn at_other_exchanges_a_partition_that_is_bound_takes_nothing_from_the_others() {
+        for kind in [ExchangeKind::Topic, ExchangeKind::Fanout] {
+            let (machine, key) = with_bound_partition(kind);
+            let mut queues = routed(&machine.catalogue, &key, None, &AtomicU32::new(0));
+            queues.sort();
+            assert_eq!(queues, ["life-1", "life-2", "paid"], "{kind}");
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@
 //! | `mirrors.rs` | whether a topic gets, and has, the mirrors that it asks for |
 //! | `users.rs` | users that are declared, and what they may do |
 //! | `logs.rs` | queues that are logs, and the partitions of topics |
+//! | `partitions.rs` | where those partitions are, and which of them a message goes to |
 //! | `offsets.rs` | the offsets that logs skip, as they may have lost their ends |
 //! | `restoration.rs` | a cluster that begins with what another one had |
 //! | `parts.rs` | that one's catalogue, where it is too large for one command |
@@ -36,6 +37,7 @@ mod lost;
 mod machine;
 mod mirrors;
 mod offsets;
+mod partitions;
 mod parts;
 mod placement;
 mod pools;

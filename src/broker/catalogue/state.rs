@@ -12,7 +12,8 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::comparisons::Comparisons;
 use super::declared::Declared;
-use super::logs::{LogRecords, Partitions};
+use super::logs::LogRecords;
+use super::partitions::{BoundPartitions, Partitions};
 use super::parts::Parts;
 use super::records::{BindingRecord, ExchangeRecord, Owner, QueueRecord, Records, VirtualHostRecords};
 use super::restoration::Restoration;
@@ -132,12 +133,18 @@ pub(crate) struct Queues {
     bound: Option<Arc<Bindings>>,
     /// The one that is named, or the partition.
     one: Option<Target>,
+    /// What becomes of partitions among those that are bound.
+    partitions: BoundPartitions,
 }
 
 impl Queues {
-    /// The same, but for the partition.
+    /// The same, but for the partition, and for those that are bound in its place.
     pub(crate) fn without_partition(self) -> Self {
-        Self { one: None, ..self }
+        let partitions = match self.partitions {
+            BoundPartitions::InPlace(own) => BoundPartitions::PassedOver(own),
+            other => other,
+        };
+        Self { bound: self.bound, one: None, partitions }
     }
 
     /// All of them for a message with this key, each once; nothing where the process ends. A key that leads to many patterns
@@ -168,6 +175,11 @@ impl Queues {
     }
 
     fn with_one(&self, mut queues: Vec<Target>) -> Vec<Target> {
+        match &self.partitions {
+            BoundPartitions::InPlace(own) if queues.iter().any(|(queue, _)| own.contains(queue)) => return queues,
+            BoundPartitions::PassedOver(own) => queues.retain(|(queue, _)| !own.contains(queue)),
+            BoundPartitions::InPlace(_) | BoundPartitions::AsAnyQueue => {}
+        }
         queues.extend(self.one.filter(|one| !queues.contains(one)));
         queues
     }
@@ -207,8 +219,9 @@ impl Catalogue {
         !self.records.cluster_id.is_empty()
     }
 
-    /// Where a message goes. Of a topic's partitions it is the one that is wanted, else the key's, and where there is no key
-    /// the next in turn. Costs the same whatever is bound: who may not publish is refused before that is looked at.
+    /// Where a message goes. Of a topic's partitions it is the one that is wanted; else, at a direct exchange, those that are
+    /// bound by the key; else the key's, and where there is no key the next in turn. Costs the same whatever is bound: who may
+    /// not publish is refused before that is looked at.
     pub(crate) fn route(
         &self,
         (host, exchange, key): (&str, &str, &str),
@@ -217,16 +230,19 @@ impl Catalogue {
     ) -> Routed {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Routed::NoExchange };
         if exchange.is_empty() {
-            return Routed::To(Queues { bound: None, one: content.queues.get(key).and_then(target) });
+            let one = content.queues.get(key).and_then(target);
+            return Routed::To(Queues { bound: None, one, partitions: BoundPartitions::AsAnyQueue });
         }
         let Some(bound) = self.routes.get(host).and_then(|routes| routes.get(exchange)) else {
             return Routed::NoExchange;
         };
-        if content.exchanges.get(exchange).is_some_and(|record| record.internal) {
+        let record = content.exchanges.get(exchange);
+        if record.is_some_and(|record| record.internal) {
             return Routed::Internal;
         }
-        match self.partition_for((host, exchange, key), partition, turn) {
-            Ok(one) => Routed::To(Queues { bound: Some(bound.clone()), one }),
+        let is_direct = record.is_some_and(|record| record.kind == ExchangeKind::Direct);
+        match self.partitions.partition_for((host, exchange, key), is_direct, partition, turn) {
+            Ok((one, partitions)) => Routed::To(Queues { bound: Some(bound.clone()), one, partitions }),
             Err(partitions) => Routed::NoPartition { partitions },
         }
     }
