@@ -14,7 +14,9 @@ pub(super) struct Definitions {
     pub(super) bindings: Vec<Binding>,
     /// Not known where the user may not see them.
     pub(super) policies: Option<Vec<Policy>>,
-    /// Likewise.
+    /// Likewise, or where the API does not tell of them.
+    pub(super) operator_policies: Option<Vec<Policy>>,
+    /// Not known where the user may not see them.
     pub(super) users: Option<Vec<User>>,
     /// Likewise.
     pub(super) permissions: Option<Vec<Permission>>,

@@ -116,9 +116,10 @@ impl Management {
             queues: self.list::<Queue>(&format!("/api/queues/{name}")).await?,
             bindings: self.get::<Vec<Binding>>(&format!("/api/bindings/{name}")).await?,
             policies: self.seen::<Policy>(&format!("/api/policies/{name}")).await?,
+            operator_policies: self.newer::<Policy>(&format!("/api/operator-policies/{name}")).await?,
             users: self.seen::<User>("/api/users").await?,
             permissions: self.seen::<Permission>(&format!("/api/vhosts/{name}/permissions")).await?,
-            topic_permissions: self.topic_permissions(&name).await?,
+            topic_permissions: self.newer::<TopicPermission>(&format!("/api/vhosts/{name}/topic-permissions")).await?,
         })
     }
 
@@ -167,12 +168,11 @@ impl Management {
         }
     }
 
-    /// The topic permissions of a virtual host, by its escaped name. RabbitMQ has no such path before 3.7.
-    async fn topic_permissions(&self, name: &str) -> Result<Option<Vec<TopicPermission>>, ImportError> {
-        let path = format!("/api/vhosts/{name}/topic-permissions");
-        match self.ask(&path).await? {
+    /// The same, of one that RabbitMQ does not have before 3.7.
+    async fn newer<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Vec<T>>, ImportError> {
+        match self.ask(path).await? {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND, _) => Ok(None),
-            (status, body) => self.read(&path, status, &body).map(Some),
+            (status, body) => self.read(path, status, &body).map(Some),
         }
     }
 

@@ -110,14 +110,37 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
             plan_exchange(exchange, &mut plan);
         }
     }
-    for binding in definitions.bindings.iter().filter(|binding| wanted(&binding.destination)) {
-        plan_binding(binding, definitions, &mut plan);
+    let feeding = with_those_before(sources, &definitions.bindings);
+    for binding in &definitions.bindings {
+        if wanted(&binding.destination) || leads_to_one_of(binding, &feeding) {
+            plan_binding(binding, definitions, &mut plan);
+        }
     }
+    rest::leave_policies(definitions, &mut plan);
     if only.is_empty() {
         leave_unlisted(definitions, &mut plan);
-        rest::leave(definitions, &mut plan);
+        rest::leave_users(definitions, &mut plan);
     }
     plan
+}
+
+/// These exchanges, and all that pass messages on to them, by however many others.
+fn with_those_before<'a>(mut exchanges: BTreeSet<&'a str>, bindings: &'a [Binding]) -> BTreeSet<&'a str> {
+    loop {
+        let known = exchanges.len();
+        for binding in bindings {
+            if leads_to_one_of(binding, &exchanges) {
+                exchanges.insert(binding.source.as_str());
+            }
+        }
+        if exchanges.len() == known {
+            return exchanges;
+        }
+    }
+}
+
+fn leads_to_one_of(binding: &Binding, exchanges: &BTreeSet<&str>) -> bool {
+    binding.destination_type != "queue" && exchanges.contains(binding.destination.as_str())
 }
 
 /// Queues are listed page by page: for each that goes meanwhile, another slips to a page that was read. Bindings come at once,
@@ -168,6 +191,10 @@ fn plan_queue(queue: &Queue, plan: &mut Plan) {
         } else if !TUNING.contains(&&**argument) {
             plan.leave("argument", name, format!("{argument}: {value} is not in FerryMQ; the queue is made without"));
         }
+    }
+    let by_policies = &queue.effective_policy_definition;
+    if by_policies.as_object().is_some_and(|definition| !definition.is_empty()) {
+        plan.leave("policy", name, format!("policies give this queue {by_policies}; it is made without"));
     }
     if stream {
         plan.leave("messages", name, format!("a stream is made without {messages}"));
@@ -257,6 +284,8 @@ mod tests {
             exchanges: serde_json::from_str(exchanges).unwrap(),
             queues: serde_json::from_str(queues).unwrap(),
             bindings: serde_json::from_str(bindings).unwrap(),
+            policies: Some(Vec::new()),
+            operator_policies: Some(Vec::new()),
             ..Definitions::default()
         }
     }
@@ -288,7 +317,7 @@ mod tests {
         }
         let automatic = r#"[{"name":"a","durable":true,"auto_delete":true},{"name":"amq.gen-1","durable":false,"auto_delete":false}]"#;
         let plan = plan(&definitions("[]", automatic, "[]"), &[]);
-        assert!(plan.queues.is_empty() && plan.left.len() == 4, "{plan:?}");
+        assert!(plan.queues.is_empty() && plan.left.len() == 3, "{plan:?}");
     }
 
     #[test]
@@ -302,6 +331,50 @@ mod tests {
         ] {
             assert_eq!(queue(more).queues[0].delivery_limit, limit, "{more}");
         }
+    }
+
+    #[test]
+    fn what_policies_give_a_queue_is_said() {
+        let plan = queue(r#","effective_policy_definition":{"message-ttl":5}"#);
+        assert_eq!(why(&plan), [r#"policies give this queue {"message-ttl":5}; it is made without"#]);
+        for none in ["{}", "[]", "null"] {
+            assert!(queue(&format!(r#","effective_policy_definition":{none}"#)).left.is_empty(), "{none}");
+        }
+    }
+
+    #[test]
+    fn policies_of_both_kinds_are_said_also_where_queues_are_chosen() {
+        let one = |name: &str| format!(r#"[{{"name":"{name}","pattern":"^q","definition":{{"max-length":9}}}}]"#);
+        let said = |policies: &str, operator_policies: &str| -> Vec<String> {
+            let all = Definitions {
+                policies: serde_json::from_str(policies).unwrap(),
+                operator_policies: serde_json::from_str(operator_policies).unwrap(),
+                ..Definitions::default()
+            };
+            plan(&all, &["q".to_owned()]).left.iter().map(|left| format!("{} {}", left.kind, left.name)).collect()
+        };
+        assert_eq!(said(&one("short"), &one("cap")), ["policy short", "policy cap"]);
+        // What was not seen is not taken for none.
+        assert_eq!(said("[]", "null"), ["policies "]);
+        assert_eq!(said("null", "null"), ["policies "]);
+    }
+
+    #[test]
+    fn bindings_between_exchanges_that_lead_to_a_chosen_queue_are_said() {
+        let exchanges = r#"[{"name":"c","type":"topic","durable":true,"auto_delete":false,"internal":false}]"#;
+        let queues = r#"[{"name":"q","durable":true,"auto_delete":false}]"#;
+        let bindings = r#"[
+            {"source":"a","destination":"b","destination_type":"exchange","routing_key":"k"},
+            {"source":"b","destination":"a","destination_type":"exchange","routing_key":"k"},
+            {"source":"b","destination":"c","destination_type":"exchange","routing_key":"k"},
+            {"source":"c","destination":"beyond","destination_type":"exchange","routing_key":"k"},
+            {"source":"aside","destination":"c","destination_type":"queue","routing_key":"k"},
+            {"source":"before","destination":"aside","destination_type":"exchange","routing_key":"k"},
+            {"source":"c","destination":"q","destination_type":"queue","routing_key":"k"}]"#;
+        let plan = plan(&definitions(exchanges, queues, bindings), &["q".to_owned()]);
+        let left: Vec<_> = plan.left.iter().map(|left| &*left.name).collect();
+        assert_eq!(left, ["a -> b", "b -> a", "b -> c"]);
+        assert_eq!((plan.exchanges.len(), plan.bindings.len()), (1, 1));
     }
 
     #[test]
@@ -360,7 +433,6 @@ mod tests {
                 ("binding", "amq.headers -> q"),
                 ("binding", "by-header -> q"),
                 ("binding", "orders -> q"),
-                ("policies", ""),
                 ("users", ""),
             ]
         );

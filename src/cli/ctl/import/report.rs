@@ -9,6 +9,10 @@ use super::{
 };
 use crate::table::Table;
 
+/// What is not carried over without being named.
+const NOT_LOOKED_AT: &str =
+    "not looked at: shovels and federation (rabbitmqctl list_parameters -p VHOST); with --queue, users\n";
+
 /// A queue whose messages were moved.
 #[derive(Debug)]
 pub(super) struct Row {
@@ -59,13 +63,13 @@ pub(super) fn plan(plan: &Plan) -> String {
 /// What is not carried over.
 pub(super) fn left(left: &[Left]) -> String {
     if left.is_empty() {
-        return "everything is carried over\n".to_owned();
+        return format!("nothing was found that is not carried over\n{NOT_LOOKED_AT}");
     }
     let mut table = Table::new(["KIND", "NAME", "WHY"]);
     for Left { kind, name, why } in left {
         table.row([(*kind).to_owned(), name.clone(), why.clone()]);
     }
-    format!("not carried over:\n{table}")
+    format!("not carried over:\n{table}{NOT_LOOKED_AT}")
 }
 
 /// The queues, and what is to be known of each.
@@ -194,6 +198,15 @@ mod tests {
         let now = Count { messages: 23, consumers: 0 };
         let file = PathBuf::from("state/0a1b.json");
         Row { reached, file, left: Count::NOTHING, total: Some(0), now, verified: verified.map(str::to_owned) }
+    }
+
+    #[test]
+    fn what_was_not_looked_at_is_said_whatever_was_found() {
+        let mut found = Plan::default();
+        found.leave("queue", "q", "exclusive");
+        for told in [plan(&Plan::default()), plan(&found)] {
+            assert!(told.contains("not looked at: shovels") && !told.contains("everything"), "{told}");
+        }
     }
 
     #[test]

@@ -4,19 +4,27 @@ use serde_json::Value;
 
 use super::{definitions::Definitions, plan::Plan};
 
-/// Says of each what becomes of it.
-pub(super) fn leave(definitions: &Definitions, plan: &mut Plan) {
-    let hidden = "not seen: only an administrator may (rabbitmqctl set_user_tags USER administrator)";
-    match &definitions.policies {
-        Some(policies) => {
-            for policy in policies {
-                let definition = Value::Object(policy.definition.clone());
-                let why = format!("FerryMQ has no policies; this one gives '{}' {definition}", policy.pattern);
-                plan.leave("policy", &policy.name, why);
-            }
+const HIDDEN: &str = "not seen: only an administrator may (rabbitmqctl set_user_tags USER administrator)";
+
+/// Names all policies, whichever queues are chosen: RabbitMQ tells what they give a queue only with its statistics, and
+/// they are for exchanges too.
+pub(super) fn leave_policies(definitions: &Definitions, plan: &mut Plan) {
+    for (policies, which) in [(&definitions.policies, "one"), (&definitions.operator_policies, "operator policy")] {
+        for policy in policies.iter().flatten() {
+            let definition = Value::Object(policy.definition.clone());
+            let why = format!("FerryMQ has no policies; this {which} gives '{}' {definition}", policy.pattern);
+            plan.leave("policy", &policy.name, why);
         }
-        None => plan.leave("policies", "", hidden),
     }
+    if definitions.policies.is_none() {
+        plan.leave("policies", "", HIDDEN);
+    } else if definitions.operator_policies.is_none() {
+        plan.leave("policies", "", "operator policies were not seen (rabbitmqctl list_operator_policies -p VHOST)");
+    }
+}
+
+/// Says of each user what becomes of it.
+pub(super) fn leave_users(definitions: &Definitions, plan: &mut Plan) {
     match (&definitions.users, &definitions.permissions) {
         (Some(users), Some(permissions)) => {
             for permission in permissions {
@@ -31,7 +39,7 @@ pub(super) fn leave(definitions: &Definitions, plan: &mut Plan) {
                 warn_of_topic_permissions(&user.name, definitions, plan);
             }
         }
-        _ => plan.leave("users", "", hidden),
+        _ => plan.leave("users", "", HIDDEN),
     }
 }
 
@@ -69,9 +77,9 @@ mod tests {
         let permissions =
             serde_json::from_str(r#"[{"user":"billing","vhost":"/","configure":"","write":"^o'k$","read":".*"}]"#)
                 .unwrap();
-        let all = Definitions { policies: Some(Vec::new()), users, permissions, ..Definitions::default() };
+        let all = Definitions { users, permissions, ..Definitions::default() };
         let mut plan = Plan::default();
-        leave(&all, &mut plan);
+        leave_users(&all, &mut plan);
         assert!(plan.left[0].why.contains("{configure: '', write: '^o''k$', read: '.*'}"), "{plan:?}");
     }
 
@@ -81,14 +89,13 @@ mod tests {
             {"user":"tenant","configure":".*","write":".*","read":".*"},
             {"user":"billing","configure":".*","write":".*","read":".*"}]"#;
         let all = Definitions {
-            policies: Some(Vec::new()),
             users: serde_json::from_str(r#"[{"name":"tenant"},{"name":"billing"}]"#).unwrap(),
             permissions: serde_json::from_str(permissions).unwrap(),
             topic_permissions: serde_json::from_str(topic_permissions).unwrap(),
             ..Definitions::default()
         };
         let mut plan = Plan::default();
-        leave(&all, &mut plan);
+        leave_users(&all, &mut plan);
         plan
     }
 
