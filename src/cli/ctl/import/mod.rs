@@ -143,7 +143,7 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         }
     }
     links.forget().await;
-    let text = format!("{}\n{}", report::left(&plan.left), report::queues(&rows));
+    let text = format!("{}\n{}", report::left(&plan), report::queues(&rows));
     let is_well = is_all_read && report::is_well(&plan, &rows, arguments.copy);
     Ok(Answer { text, exit_code: u8::from(!is_well) })
 }

@@ -13,6 +13,10 @@ use crate::table::Table;
 const NOT_LOOKED_AT: &str =
     "not looked at: shovels and federation (rabbitmqctl list_parameters -p VHOST); with --queue, users\n";
 
+/// Over AMQP nothing tells whose a queue is, and a `Topic` may come later.
+const BINDINGS_OF_TOPICS: &str = "bindings: where a Topic has both the exchange and the queue, it removes those whose keys are \
+                                  not in its `routingKeys`, and the queue gets no more by them; name every key there\n";
+
 /// A queue whose messages were moved.
 #[derive(Debug)]
 pub(super) struct Row {
@@ -57,19 +61,20 @@ pub(super) fn plan(plan: &Plan) -> String {
         let name = format!("{} -> {}", binding.exchange, binding.queue);
         table.row(["binding".to_owned(), name, format!("'{}'", binding.routing_key)]);
     }
-    format!("carried over:\n{table}\n{}", left(&plan.left))
+    format!("carried over:\n{table}\n{}", left(plan))
 }
 
-/// What is not carried over.
-pub(super) fn left(left: &[Left]) -> String {
-    if left.is_empty() {
-        return format!("nothing was found that is not carried over\n{NOT_LOOKED_AT}");
+/// What is not carried over, or may not stay.
+pub(super) fn left(plan: &Plan) -> String {
+    let of_bindings = if plan.bindings.is_empty() { "" } else { BINDINGS_OF_TOPICS };
+    if plan.left.is_empty() {
+        return format!("nothing was found that is not carried over\n{NOT_LOOKED_AT}{of_bindings}");
     }
     let mut table = Table::new(["KIND", "NAME", "WHY"]);
-    for Left { kind, name, why } in left {
+    for Left { kind, name, why } in &plan.left {
         table.row([(*kind).to_owned(), name.clone(), why.clone()]);
     }
-    format!("not carried over:\n{table}{NOT_LOOKED_AT}")
+    format!("not carried over:\n{table}{NOT_LOOKED_AT}{of_bindings}")
 }
 
 /// The queues, and what is to be known of each.
@@ -189,7 +194,7 @@ pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ctl::import::state::Move;
+    use crate::ctl::import::{plan::NewBinding, state::Move};
 
     fn row(verified: Option<&str>) -> Row {
         let of = Move::new("rabbit".to_owned(), "ferry".to_owned(), false);
@@ -207,6 +212,16 @@ mod tests {
         for told in [plan(&Plan::default()), plan(&found)] {
             assert!(told.contains("not looked at: shovels") && !told.contains("everything"), "{told}");
         }
+    }
+
+    #[test]
+    fn where_bindings_are_made_it_is_said_that_a_topic_may_remove_them() {
+        let binding = NewBinding { exchange: "orders".into(), queue: "paid".into(), routing_key: "k".into() };
+        let mut bound = Plan { bindings: vec![binding], ..Plan::default() };
+        assert!(left(&bound).contains("`routingKeys`"));
+        bound.leave("queue", "q", "exclusive");
+        assert!(left(&bound).contains("`routingKeys`"));
+        assert!(!left(&Plan::default()).contains("`routingKeys`"));
     }
 
     #[test]
