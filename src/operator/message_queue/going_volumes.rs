@@ -70,6 +70,7 @@ fn may_take_majority(volumes: usize, view: &ClusterStatus) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::DiskUse;
     use serde_json::json;
 
     use super::*;
@@ -119,6 +120,21 @@ mod tests {
         let begins = Step::Tell { ordinal: 2, draining: true };
         assert_eq!(step(1, "2Gi", &observed(&[3], &[])), begins);
         assert_eq!(step(1, "2Gi", &observed(&[3], &[0, 2])), begins, "its own volume is no better");
+    }
+
+    #[test]
+    fn the_last_drain_is_taken_back_too_where_room_is_short() {
+        let half_taken_back = |deleted: &[u32]| {
+            let mut seen = observed(&[3], deleted);
+            last(&mut seen).draining = true;
+            for node in seen.brokers.values_mut().flatten() {
+                node.disk = Some(DiskUse { used_bytes: 900 << 20, capacity_bytes: 2000 << 20 });
+            }
+            step(1, "2Gi", &seen)
+        };
+        assert!(matches!(half_taken_back(&[]), Step::Refused { why, undo: None } if why.contains("% full")));
+        let refused = half_taken_back(&[0]);
+        assert!(matches!(refused, Step::Refused { undo: Some(2), .. }), "{refused:?}");
     }
 
     #[test]

@@ -139,12 +139,13 @@ fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
         let step = going_volumes::heed(cluster, observed, view, Purpose::SmallerVolumes, step);
         return Scale { replicas: started(brokers), step: clear(observed, &members).unwrap_or(step) };
     }
+    // Before room is asked about, as a refusal for that takes no drain back.
+    let step = step(wanted, view).map(|it| going_volumes::heed(cluster, observed, view, Purpose::FewerBrokers, it));
     // Only before one is emptied: what moves is there twice for a while.
-    let step = match (step(wanted, view), room::no_room(wanted, observed, &members)) {
+    let step = match (step, room::no_room(wanted, observed, &members)) {
         (Some(Step::Tell { draining: true, .. }), Some(why)) => Some(Step::Refused { why, undo: None }),
         (step, _) => step.or_else(|| clear(observed, &members)),
     };
-    let step = step.map(|step| going_volumes::heed(cluster, observed, view, Purpose::FewerBrokers, step));
     let step = step.or_else(|| clear_unused(wanted, wanted.max(there).max(needed), observed, view));
     Scale { replicas: started(wanted), step: step.unwrap_or(Step::None) }
 }
