@@ -26,6 +26,11 @@ pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
         && !observed.lost_volumes.contains_key(&ordinal)
 }
 
+/// Whether the claim of a broker is deleted, whatever its volume holds.
+pub(super) fn is_deleted(observed: &Observed, ordinal: u32) -> bool {
+    observed.claims.get(&ordinal).is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
+}
+
 /// This step, or why not. A drain that was begun is taken back: shards go on moving by themselves, and the broker whose volume
 /// goes can be emptied only onto those that are not.
 pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus, purpose: Purpose, step: Step) -> Step {
@@ -41,7 +46,7 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
     let (mut emptied, others): (Vec<&NodeView>, Vec<&NodeView>) =
         view.nodes.iter().partition(|node| node.draining || begun == Some(node.ordinal));
     // What is on a deleted volume already is no worse off anywhere else.
-    emptied.retain(|node| observed.claims.get(&node.ordinal).is_none_or(|it| it.metadata.deletion_timestamp.is_none()));
+    emptied.retain(|node| !is_deleted(observed, node.ordinal));
     let going = others.iter().filter(|node| stays(node.ordinal) && goes(observed, node.ordinal));
     let claims: Vec<String> = going.map(|node| names::claim(&cluster.name, node.ordinal)).collect();
     if emptied.is_empty() || claims.is_empty() || !may_take_majority(claims.len(), view) {

@@ -70,11 +70,12 @@ pub(crate) fn next(
         }
         return Some((wanted, Step::Retemplate));
     }
-    // One that was to go is the help that is needed: it goes afterwards. One that does not answer is none: it goes now, as in
-    // any other scale-down, and a new one comes.
+    // One that was to go is the help that is needed: it goes afterwards. One that does not answer is none, nor one whose
+    // claim is deleted: it goes now, as in any other scale-down, and a new one comes.
     let goes = view.nodes.iter().find(|node| node.draining && (wanted..brokers).contains(&node.ordinal));
     if let Some(node) = goes {
-        return node.reachable.then_some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
+        let helps = node.reachable && !going_volumes::is_deleted(observed, node.ordinal);
+        return helps.then_some((brokers, Step::Tell { ordinal: node.ordinal, draining: false }));
     }
     // Also while one is being emptied, whose share may be on its way to the one that is away.
     if is_held_up_by_surplus(brokers, view) && no_room_meanwhile(brokers, &large, observed, &size, members).is_none() {

@@ -221,6 +221,21 @@ fn who_is_being_emptied_for_fewer_brokers_helps_out_before_it_goes() {
     assert_eq!(decided(&observed("1Gi", &four)), (4, Step::Tell { ordinal: 3, draining: false }));
 }
 
+#[test]
+fn who_is_being_emptied_on_a_deleted_volume_is_not_kept_to_help_out() {
+    let step = |held: u32, is_marked: bool| {
+        let mut seen = observed("1Gi", &[THREE.as_slice(), &[(3, held, true)]].concat());
+        claim(&mut seen, 3, "2Gi", is_marked);
+        seen.claims.get_mut(&3).unwrap().metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        seen.pods.insert(3, serde_json::from_value(json!({"metadata": {"name": "orders-3"}})).unwrap());
+        decided(&seen)
+    };
+    assert_eq!(step(5, false), (4, Step::Wait(vec![(3, 5)])));
+    assert_eq!(step(0, false), (4, Step::Remove(3)));
+    assert_eq!(step(0, true), (4, Step::Remove(3)), "it was marked, and has not left yet");
+}
+
 /// These of the members do not answer, and a shard lacks a mirror.
 fn without(away: &[u32], mut observed: Observed) -> Observed {
     let seen = observed.view.as_mut().unwrap();
