@@ -17,6 +17,7 @@ use kube::ResourceExt;
 
 use crate::{
     message_queue::{
+        broker_reads::broker_container,
         dereference::{Observed, is_ready},
         eviction, machines, majority,
         plan::COMES_BACK_WITHIN,
@@ -230,7 +231,8 @@ fn is_unformed(observed: &Observed) -> bool {
 /// Why a pod is not replaced: somebody has given it an init container that may be filling its volume. The next pod would lack that,
 /// and its broker start on a part of the data, or on none.
 pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> {
-    let pod = observed.pods.get(&ordinal)?;
+    // Init containers run again when their machine has restarted, and Velero's may never end then.
+    let pod = observed.pods.get(&ordinal).filter(|pod| !has_run(pod))?;
     let template = observed.stateful_set.as_ref().and_then(|set| set.spec.as_ref()?.template.spec.as_ref());
     let comes_again = |name: &str| {
         template.and_then(|spec| spec.init_containers.as_ref()).is_some_and(|all| all.iter().any(|it| it.name == name))
@@ -255,6 +257,17 @@ pub(super) fn being_filled(observed: &Observed, ordinal: u32) -> Option<String> 
         pod.name_any(),
         container.name
     ))
+}
+
+/// Whether a broker was started in this very pod, so that all of its init containers have ended once. A status that was put back
+/// with the pod tells of starts before that was made.
+fn has_run(pod: &Pod) -> bool {
+    let (Some(broker), Some(made)) = (broker_container(pod), pod.creation_timestamp()) else { return false };
+    broker.state.iter().chain(&broker.last_state).any(|state| {
+        let running = state.running.as_ref().and_then(|it| it.started_at.as_ref());
+        let ended = state.terminated.as_ref().and_then(|it| it.started_at.as_ref());
+        running.or(ended).is_some_and(|started| started.0 >= made.0)
+    })
 }
 
 /// Whether a broker cannot start as it is, while another one serves with what it is to get, or none serves at all. It is replaced

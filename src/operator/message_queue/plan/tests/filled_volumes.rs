@@ -60,3 +60,22 @@ fn an_init_container_that_fills_nothing_keeps_no_pod() {
         assert_eq!(planned(&observed).restart, Restart::Replace(0), "{case}");
     }
 }
+
+#[test]
+fn a_pod_whose_broker_has_run_is_replaced_though_its_init_container_waits_again() {
+    let restart = |field: &str, state: Value| {
+        let mut observed = put_back(&json!({"name": "restore-wait"}), &json!({"running": {}}), EARLIER);
+        let mut broker = json!({"name": "broker", "image": "", "imageID": "", "ready": false, "restartCount": 0});
+        broker[field] = state;
+        let pod = observed.pods.get_mut(&0).unwrap();
+        pod.metadata.creation_timestamp = serde_json::from_value(json!(MADE)).unwrap();
+        pod.status.as_mut().unwrap().container_statuses = serde_json::from_value(json!([broker])).unwrap();
+        planned(&observed).restart
+    };
+    let ended = |started: &str| json!({"terminated": {"exitCode": 255, "startedAt": started}});
+    for field in ["state", "lastState"] {
+        assert_eq!(restart(field, ended("2026-11-22T11:59:30Z")), Restart::Replace(0), "{field}");
+        assert!(matches!(restart(field, ended(EARLIER)), Restart::Wait(_)), "{field} was put back with the pod");
+    }
+    assert!(matches!(restart("state", json!({"waiting": {"reason": "PodInitializing"}})), Restart::Wait(_)));
+}
