@@ -1821,7 +1821,7 @@ spec:
                       description: The folder of the other cluster in its archive.
                       type: string
                     missing:
-                      description: "What was left out because it was missing or damaged, or is past its retention, a sentence each: the first twenty."
+                      description: "What was left out because it was missing or damaged, is in another folder of that name, or is past its retention, a\nsentence each: the first twenty."
                       items:
                         type: string
                       type: array

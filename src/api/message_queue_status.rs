@@ -213,7 +213,8 @@ pub struct RestoredSummary {
     pub folder: String,
     /// What of it.
     pub what: String,
-    /// What was left out because it was missing or damaged, or is past its retention, a sentence each: the first twenty.
+    /// What was left out because it was missing or damaged, is in another folder of that name, or is past its retention, a
+    /// sentence each: the first twenty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     /// Shards that were not there yet when a broker last said so. Left out once all are there.

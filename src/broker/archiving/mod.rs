@@ -32,6 +32,7 @@
 //! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
 //! | `source/gone.rs` | shards that went after the time that is restored to, and whose archives may end before it |
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
+//! | `source/others.rs` | what is told of other folders of that name: an earlier one may have more, a later one is passed over |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.

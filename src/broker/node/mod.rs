@@ -140,6 +140,7 @@ pub use phase::Phase;
 pub use placement::PlacementRefusal;
 pub use recover::Recovery;
 pub(crate) use requests::PATIENCE;
+pub(crate) use restore::is_only_overdue;
 pub use scrubbing::{ScrubFigures, Scrubbing};
 pub(crate) use sparing::Pace;
 pub use start::{Node, Settings, StartError};

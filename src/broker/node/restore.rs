@@ -18,7 +18,7 @@ use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
-pub(super) use self::overdue::is_only_overdue;
+pub(crate) use self::overdue::is_only_overdue;
 use self::progress::Progress;
 use super::{Inner, PATIENCE};
 use crate::{

@@ -123,7 +123,7 @@ mod tests {
         };
         // Of a format that is known, and damaged.
         let saved = [vec![1_u8], vec![u8::MAX; 1 << 20]].concat();
-        let found = Found { saved: saved.into(), first_node: 1, restoration };
+        let found = Found { saved: saved.into(), first_node: 1, restoration, made_of: None };
         let ended = Some((Instant::now() - ago, Ok(found)));
         *node.search.lock().unwrap() = Some(Search { order: ORDER, is_running: false, ended });
         node

@@ -5,6 +5,7 @@ use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 use super::{
     Found, RestoreTarget, find,
     history::{goes_on, last_command_at},
+    others::{tell_of_named, tell_of_taken},
 };
 use crate::{
     archiving::{ArchiveOpener, SourceError, read_to_restore},
@@ -26,7 +27,9 @@ pub(crate) async fn find_in(
     let folders = read_to_restore(list).await?;
     let is_one = |folder: &String| folder.strip_prefix(named.cluster()).is_some_and(|rest| rest == "/shards");
     if folders.iter().any(is_one) {
-        return find(&named, target, allow_partial).await;
+        let mut found = find(&named, target, allow_partial).await?;
+        tell_of_named(&mut found, &named).await;
+        return Ok(found);
     }
     let mut archives = Vec::new();
     for folder in folders {
@@ -61,24 +64,28 @@ pub(crate) async fn find_in(
                 archive.cluster()
             )));
         }
-        match found {
-            Err(error) if error.is_elsewhere() => why = if tried == 0 { error } else { why },
-            // Who names a backup has chosen.
-            Ok(found) if !matches!(target, RestoreTarget::Backup(_)) => {
-                for (of_earlier, earlier) in archives.iter().skip(tried + 1) {
-                    if may_lack(&found, (record, archive), (of_earlier, earlier)).await? {
-                        let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
-                        return Err(SourceError::TwoHistories { earlier, later });
-                    }
-                    if of_earlier.cluster_id != record.cluster_id && outlived(earlier, (record, archive)).await? {
-                        let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
-                        return Err(SourceError::Outlived { earlier, later });
-                    }
-                }
-                return Ok(found);
+        let mut found = match found {
+            Err(error) if error.is_elsewhere() => {
+                why = if tried == 0 { error } else { why };
+                continue;
             }
-            found => return found,
+            found => found?,
+        };
+        // Who names a backup has chosen.
+        if !matches!(target, RestoreTarget::Backup(_)) {
+            for (of_earlier, earlier) in archives.iter().skip(tried + 1) {
+                if may_lack(&found, (record, archive), (of_earlier, earlier)).await? {
+                    let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
+                    return Err(SourceError::TwoHistories { earlier, later });
+                }
+                if of_earlier.cluster_id != record.cluster_id && outlived(earlier, (record, archive)).await? {
+                    let (earlier, later) = (earlier.cluster().to_owned(), archive.cluster().to_owned());
+                    return Err(SourceError::Outlived { earlier, later });
+                }
+            }
         }
+        tell_of_taken(&mut found, target, &archives, tried).await;
+        return Ok(found);
     }
     Err(why)
 }

@@ -11,7 +11,7 @@ const OVERDUE: &str = "messages are restored that are older than their retention
 
 /// Whether all that was told of a shard is that it has such messages: it lacks nothing then, and nothing holds it up. What is left
 /// out is told before them.
-pub(in crate::node) fn is_only_overdue(told: &str) -> bool {
+pub(crate) fn is_only_overdue(told: &str) -> bool {
     told.starts_with(OVERDUE)
 }
 

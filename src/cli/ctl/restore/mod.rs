@@ -172,7 +172,7 @@ fn print(directory: &Path, place: &Place, name: &str, made: &RestorationView) ->
     let mut text = format!("{what} of {folder} is restored in {root}: {shards} shards\n");
     if !missing.is_empty() {
         text.push_str(&format!(
-            "\nleft out, as it is damaged or missing, or past its retention:\n  {}\n",
+            "\nleft out, as it is damaged, missing or in another folder, or past its retention:\n  {}\n",
             missing.join("\n  ")
         ));
     }

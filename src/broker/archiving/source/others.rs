@@ -1,0 +1,239 @@
+//! What is told of other folders of the name that a cluster is restored by. Nothing here keeps a restore from going on: only a
+//! person knows which folder is meant.
+
+use std::time::Duration;
+
+use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
+use tokio::time::timeout;
+
+use super::{ALL_THAT_IS_ARCHIVED, Found, RestoreTarget};
+use crate::{catalogue::Restoration, identity::formed_as, node::is_only_overdue};
+
+/// How long other folders are looked at. Credentials may be good only for the one that is named.
+const LOOK_WITHIN: Duration = Duration::from_secs(5);
+/// How the sentences begin. The catalogue keeps them among what is missing, and they are known by this.
+const EARLIER: &str = "an earlier cluster of that name may have more";
+const LATER: &str = "a later cluster of that name is passed over";
+
+type Folder = (ClusterRecord, Archive);
+
+/// Adds what is to be told where a folder was named.
+pub(super) async fn tell_of_named(found: &mut Found, named: &Archive) {
+    let sentence = if_known(later_than(named)).await;
+    tell(found, sentence);
+}
+
+/// Adds what is to be told where one of these folders was taken, of which the newest is the first.
+pub(super) async fn tell_of_taken(found: &mut Found, target: &RestoreTarget, folders: &[Folder], taken: usize) {
+    let Some((later, [own, earlier @ ..])) = folders.split_at_checked(taken) else { return };
+    let sentence = match (target, &found.made_of) {
+        // Who names a backup has chosen.
+        (RestoreTarget::Backup(_), _) => None,
+        (_, Some(made_of)) => restored_in_part(&own.1, made_of, earlier),
+        (_, None) => if_known(began_empty(own, earlier)).await,
+    };
+    tell(found, sentence);
+    let sentence = if_known(passed_over(later)).await;
+    tell(found, sentence);
+}
+
+fn tell(found: &mut Found, sentence: Option<String>) {
+    if let Some(sentence) = sentence {
+        tracing::warn!("{sentence}");
+        // A status has only the first few.
+        found.restoration.missing.insert(0, sentence);
+    }
+}
+
+async fn if_known(look: impl Future<Output = Result<Option<String>, ArchiveError>>) -> Option<String> {
+    let why = match timeout(LOOK_WITHIN, look).await {
+        Ok(Ok(sentence)) => return sentence,
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    tracing::info!(why, "it is not known what other clusters of that name have archived");
+    None
+}
+
+/// Tells of the newest folder beside one that is named, where that is a later one.
+async fn later_than(named: &Archive) -> Result<Option<String>, ArchiveError> {
+    // Only `namespace/name/uid` is among others of its name.
+    let Some((name, _)) = named.cluster().rsplit_once('/').filter(|(name, _)| name.contains('/')) else {
+        return Ok(None);
+    };
+    let began_at = named.cluster_record().await?.began_at;
+    let mut later: Vec<Folder> = Vec::new();
+    for folder in named.destination().folders(name).await? {
+        let archive = named.of(&folder);
+        // It may have none yet, or another key.
+        if let Ok(record) = archive.cluster_record().await
+            && record.began_at > began_at
+        {
+            later.push((record, archive));
+        }
+    }
+    later.sort_by_key(|(record, _)| std::cmp::Reverse(record.began_at));
+    passed_over(&later).await
+}
+
+/// A folder, a time or a backup may have stayed in Git since an earlier loss.
+async fn passed_over(later: &[Folder]) -> Result<Option<String>, ArchiveError> {
+    let Some(folder) = first_with_shards(later).await? else { return Ok(None) };
+    Ok(Some(format!(
+        "{LATER}: nothing of {folder} is restored; where the folder, time or backup that was asked for is left over from an \
+         earlier restore, restore again without it"
+    )))
+}
+
+/// Tells of an earlier cluster, where this one was made of nothing.
+async fn began_empty((record, archive): &Folder, earlier: &[Folder]) -> Result<Option<String>, ArchiveError> {
+    // One that was found on its volumes began with the first of its folders.
+    let first = earlier.iter().rposition(|(other, _)| formed_as(&other.cluster_id) == formed_as(&record.cluster_id));
+    let before = earlier.get(first.map_or(0, |first| first + 1)..).unwrap_or_default();
+    let Some(other) = first_with_shards(before).await? else { return Ok(None) };
+    Ok(Some(earlier_has_more(archive, "began empty after", other)))
+}
+
+/// Tells of an earlier cluster, where this one was made of less than all of that.
+fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]) -> Option<String> {
+    // Who tries again with a source of another name does not come to this folder.
+    if !earlier.iter().any(|(_, other)| other.cluster() == made_of.cluster) {
+        return None;
+    }
+    let is_loss = |told: &String| !(is_only_overdue(told) || told.starts_with(EARLIER) || told.starts_with(LATER));
+    let how = if made_of.missing.iter().any(is_loss) {
+        "listed something as missing when it was itself restored from".to_owned()
+    } else if made_of.what != ALL_THAT_IS_ARCHIVED {
+        format!("was itself made only of {} in", made_of.what)
+    } else {
+        // It has all of a folder that lacked something.
+        return made_of.missing.iter().find(|told| told.starts_with(EARLIER)).cloned();
+    };
+    Some(earlier_has_more(archive, &how, &made_of.cluster))
+}
+
+fn earlier_has_more(archive: &Archive, how: &str, earlier: &str) -> String {
+    format!(
+        "{EARLIER}: {} {how} {earlier}; to have that one instead, without all that came since, restore again and name its folder",
+        archive.cluster()
+    )
+}
+
+async fn first_with_shards(folders: &[Folder]) -> Result<Option<&str>, ArchiveError> {
+    for (_, archive) in folders {
+        if !archive.groups().await?.is_empty() {
+            return Ok(Some(archive.cluster()));
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_archive::{Entry, LogPart};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::{
+        archiving::{
+            ArchiveOpener, find_in,
+            fixture::{archive_in, formed_at},
+        },
+        catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, RestoredFormation},
+    };
+
+    async fn found_in(archive: &Archive, target: RestoreTarget) -> Found {
+        let archive = archive.clone();
+        find_in(&ArchiveOpener::new(move || Ok(archive.clone())), &target, false).await.unwrap()
+    }
+
+    async fn told(archive: &Archive, target: RestoreTarget) -> String {
+        found_in(archive, target).await.restoration.missing.join("\n")
+    }
+
+    async fn began(began_at: u64, archive: &Archive, id: &str) {
+        let record = ClusterRecord { cluster_id: id.to_owned(), name: "orders".to_owned(), began_at };
+        archive.put_cluster(&record).await.unwrap();
+    }
+
+    /// What is archived of a cluster that was made of this then.
+    async fn restored_at(time: u64, archive: &Archive, found: Found) {
+        began(time, archive, archive.cluster()).await;
+        let (uuid, version) = ("v".to_owned(), String::new());
+        let form = Command::FormRestored(Box::new(RestoredFormation {
+            cluster_id: archive.cluster().to_owned(),
+            default_mirrors: 1,
+            first_node: found.first_node,
+            nodes: vec![NodeRecord { ordinal: 0, uuid, zone: None, version, run: 1, replaced: false }],
+            users: Vec::new(),
+            saved: found.saved.to_vec(),
+            restoration: found.restoration,
+        }));
+        let entries = vec![Entry { term: 1, time, command: Some(CatalogueMachine::encode(&form).unwrap()) }];
+        archive.put_log(LogPart { group: CATALOGUE_GROUP, first: 0, term_before: 0, entries }).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_folder_that_was_made_of_less_than_all_of_an_earlier_one_is_told_of_at_every_attempt() {
+        for (target, missing, says) in [
+            (RestoreTarget::Latest, None, None),
+            (RestoreTarget::Latest, Some(LATER), None),
+            (RestoreTarget::Latest, Some("messages are restored that are older than their retention"), None),
+            (RestoreTarget::Latest, Some("a base is damaged"), Some("itself restored from shop/orders/1;")),
+            (RestoreTarget::Time(500), None, Some("only of what there was at a time in shop/orders/1;")),
+        ] {
+            let directory = TempDir::new().unwrap();
+            let first = archive_in(&directory);
+            let (second, all) = (first.of("shop/orders/2"), first.of("shop/orders"));
+            formed_at(10, &first).await;
+            let mut found = found_in(&all, target).await;
+            found.restoration.missing.extend(missing.map(str::to_owned));
+            restored_at(1000, &second, found).await;
+            let said = told(&all, RestoreTarget::Latest).await;
+            assert!(says.map_or(said.is_empty(), |says| said.contains(says)), "{missing:?}: {said}");
+            assert_eq!(told(&second, RestoreTarget::Latest).await, "", "who names it has chosen");
+            restored_at(2000, &first.of("shop/orders/3"), found_in(&all, RestoreTarget::Latest).await).await;
+            assert_eq!(told(&all, RestoreTarget::Latest).await, said);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_that_began_empty_after_another_one_is_told_of() {
+        let directory = TempDir::new().unwrap();
+        let first = archive_in(&directory);
+        let (third, all) = (first.of("shop/orders/3"), first.of("shop/orders"));
+        began(5, &first.of("shop/orders/0"), "without shards").await;
+        formed_at(10, &first).await;
+        assert_eq!(told(&all, RestoreTarget::Latest).await, "");
+        formed_at(1000, &first.of("shop/orders/2")).await;
+        let said = told(&all, RestoreTarget::Latest).await;
+        assert!(said.contains("shop/orders/2 began empty after shop/orders/1;"), "{said}");
+        // The first one is found on its volumes, and goes on.
+        began(2000, &third, first.cluster()).await;
+        formed_at(10, &third).await;
+        assert_eq!(told(&all, RestoreTarget::Latest).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_later_cluster_is_told_of_that_a_folder_or_a_time_passes_over() {
+        let directory = TempDir::new().unwrap();
+        let first = archive_in(&directory);
+        let (second, all) = (first.of("shop/orders/2"), first.of("shop/orders"));
+        formed_at(10, &first).await;
+        began(1000, &second, second.cluster()).await;
+        let pinned = [(&first, RestoreTarget::Latest), (&all, RestoreTarget::Time(500))];
+        for (archive, target) in pinned.clone() {
+            assert_eq!(told(archive, target).await, "", "the second one has no shards");
+        }
+        formed_at(1000, &second).await;
+        for (archive, target) in pinned {
+            let said = told(archive, target).await;
+            assert!(said.contains("nothing of shop/orders/2 is restored"), "{said}");
+        }
+        // What cannot be read is in nobody's way.
+        for archive in [&second, &first] {
+            std::fs::write(directory.path().join(archive.name_of_cluster()), "damaged").unwrap();
+            assert_eq!(told(&first, RestoreTarget::Latest).await, "");
+        }
+    }
+}
