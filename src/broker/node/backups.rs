@@ -82,6 +82,10 @@ impl Inner {
         if let Some(view) = known.as_ref().filter(|view| view.state == BackupState::Running) {
             return Ok(view.clone());
         }
+        // Nothing is archived until that has ended: it would not get on, and be given up.
+        if matches!(self.catalogue(|catalogue| catalogue.is_restoring()), Ok(true)) {
+            return Err("the cluster is being restored, and no backup is begun until all is there".to_owned());
+        }
         let archive = archiver.archive().await.map_err(|error| error.to_string())?;
         let there = archive.backups().await.map_err(|error| error.to_string())?;
         if there.iter().any(|known| known == name) {

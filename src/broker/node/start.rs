@@ -468,7 +468,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// A sentence: this node archives nothing, or the archive cannot be read.
+    /// A sentence: this node archives nothing, the cluster is being restored, or the archive cannot be read.
     pub async fn back_up(&self, name: &str, made_for: Option<String>) -> Result<BackupView, String> {
         self.0.back_up(name, made_for).await
     }

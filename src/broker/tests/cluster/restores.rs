@@ -209,6 +209,23 @@ async fn what_was_settled_takes_no_room_while_the_rest_is_restored_into_a_cluste
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_begun_only_when_its_cluster_is_restored() {
+    in_time(async {
+        let store = Store::with_nightly().await;
+        let (archives, may_open) = store.closed_to_shards();
+        let archives = Archives { to: archives_to(&store.archive.of("shop/orders/2")).to, ..archives };
+        let cluster = restoring_with(1, archives, RestoreTarget::Backup("nightly".into()), false).await;
+        until("it has the catalogue", || cluster.node(0).restoration().is_some()).await;
+        let why = cluster.node(0).back_up("early", None).await.unwrap_err();
+        assert!(why.contains("is being restored"), "{why}");
+        may_open.store(u64::MAX, Ordering::Relaxed);
+        cluster.all_serve().await;
+        back_up(&cluster, "early").await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_base_goes_on_with_the_part_that_could_not_be_read() {
     in_time(async {
         let store = Store::with_nightly().await;
