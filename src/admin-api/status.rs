@@ -47,6 +47,10 @@ pub struct NodeStatus {
     /// be the last copy of something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub set_aside: Option<String>,
+    /// The shard in which its scrubbing stands at something that is damaged or unreadable. None does not say that all is sound:
+    /// a fault is forgotten with the process, and an earlier build tells of none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub faulty_shard: Option<u32>,
     /// The version that runs.
     pub version: String,
     /// How full the disk is that its data is on, where that can be told.

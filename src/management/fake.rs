@@ -87,6 +87,7 @@ impl AdminPort for FakeNode {
             formed: serving.then_some(true),
             begun_by: None,
             set_aside: None,
+            faulty_shard: None,
             version: "0.1.0".to_owned(),
             disk: None,
             certificates: Vec::new(),

@@ -206,6 +206,7 @@ pub(crate) fn node(ordinal: u32, phase: Phase, cluster: Option<&str>) -> NodeSta
         formed: None,
         begun_by: None,
         set_aside: None,
+        faulty_shard: None,
         version: "0.1.0".to_owned(),
         disk: None,
         certificates: Vec::new(),

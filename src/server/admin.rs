@@ -52,6 +52,7 @@ impl AdminPort for Port {
             formed: self.node.was_formed(),
             begun_by: self.node.begun_by(),
             set_aside: self.node.set_aside(),
+            faulty_shard: self.node.faulty_shard(),
             version: crate::VERSION.to_owned(),
             disk: disk::used(&self.directory),
             certificates: self.certificates.views(),

@@ -251,6 +251,12 @@ impl Node {
         damage.as_ref().and_then(|damage| damage.sets.last().cloned())
     }
 
+    /// The shard in which its scrubbing stands at something that is damaged or unreadable.
+    #[must_use]
+    pub fn faulty_shard(&self) -> Option<u32> {
+        self.0.scrub_figures().shard
+    }
+
     /// Where it is in its life, and why, as a sentence.
     #[must_use]
     pub fn phase(&self) -> (Phase, String) {

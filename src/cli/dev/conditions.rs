@@ -197,6 +197,7 @@ mod tests {
             formed: Some(true),
             begun_by: None,
             set_aside: None,
+            faulty_shard: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

@@ -137,6 +137,7 @@ mod tests {
             formed: None,
             begun_by: None,
             set_aside: None,
+            faulty_shard: None,
             version: String::new(),
             disk: None,
             certificates: Vec::new(),

@@ -131,6 +131,7 @@ impl AdminPort for FakeNode {
             formed: formed.is_some().then_some(true),
             begun_by: None,
             set_aside: None,
+            faulty_shard: None,
             cluster_id: formed.map(|formed| formed.cluster_id),
             version: "0.1.0".to_owned(),
             disk: None,

@@ -118,6 +118,7 @@ impl World {
             formed: place.map(|_| disk.formed),
             begun_by: None,
             set_aside: None,
+            faulty_shard: None,
             version: asked.version.clone(),
             disk: None,
             certificates: Vec::new(),

@@ -278,6 +278,7 @@ async fn damage_that_nobody_reads_is_found_and_is_set_aside_only_once_all_others
         flip(&own.0, own.1);
         let is_damaged = |ordinal| cluster.node(ordinal).statistics().scrub.damaged;
         until("both have found their damage", || is_damaged(0) && is_damaged(VICTIM)).await;
+        assert!(cluster.node(VICTIM).faulty_shard().is_some() && cluster.node(2).faulty_shard().is_none());
 
         // Either would be filled from the other, which would end at its own damage. A pass takes as long as many looks at that.
         cluster.stop(2).await;
