@@ -110,6 +110,7 @@ words! {
         VolumeGrowthRefused: "A volume cannot get the size that the spec asks for; its class must allow volumes to grow.",
         VolumeLost: "A volume is gone whose claim is still there.",
         VolumeGoing: "Somebody deleted a volume claim; it goes when its broker stops, which comes back empty and is filled again.",
+        ScrubbingFoundFault: "Something that a broker needs is damaged on its volume, or cannot be read; it serves on, and ends when that place is read.",
         TokenUnknown: "Brokers do not know the token by which the operator speaks to them.",
         MachineUnreachable: "A broker's machine does not answer; whether the broker still runs there cannot be told.",
         MachineGone: "A broker's machine is gone, and its volume with it.",

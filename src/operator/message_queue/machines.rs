@@ -8,7 +8,7 @@ use k8s_openapi::{
 };
 
 use crate::{
-    message_queue::{dereference::Observed, majority, trouble::Trouble, unformed},
+    message_queue::{dereference::Observed, majority, scrubbing, trouble::Trouble, unformed},
     names,
 };
 
@@ -185,12 +185,14 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
             let total = view.shards.len();
             let others: Vec<&str> =
                 observed.lost_volumes.values().flat_map(|lost| &lost.hosts).map(String::as_str).collect();
+            let otherwise = match scrubbing::keeps_volume(cluster, observed, ordinal) {
+                Some(first) => format!("see to this first: {first}"),
+                None => format!("give up what only that volume has: {}", command_to_give_up(cluster, ordinal)),
+            };
             wait(
                 format!(
-                    "{count} of {total} shards have no majority without what was on {}; bring that back, or give up what \
-                     only that volume has: {}",
-                    others.join(", "),
-                    command_to_give_up(cluster, ordinal)
+                    "{count} of {total} shards have no majority without what was on {}; bring that back, or {otherwise}",
+                    others.join(", ")
                 ),
                 true,
             )

@@ -38,6 +38,7 @@ pub(crate) mod restart;
 mod room;
 pub(crate) mod scale;
 mod scaling;
+mod scrubbing;
 mod second_owner;
 mod set_aside;
 pub(crate) mod setback;

@@ -22,7 +22,7 @@ use crate::{
         eviction, machines, majority,
         plan::COMES_BACK_WITHIN,
         scale::is_emptied,
-        trial, trouble,
+        scrubbing, trial, trouble,
         update::Gate,
     },
     names::{self, TRIED_ANNOTATION},
@@ -102,7 +102,18 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
     }
     let name = |ordinal: u32| names::pod(&cluster.name, ordinal);
     let lost = outdated.iter().copied().find(|ordinal| takes_data_along(observed, *ordinal));
+    let kept = outdated.iter().copied().find(|ordinal| scrubbing::keeps_running(observed, *ordinal));
     outdated.retain(|ordinal| !takes_data_along(observed, *ordinal));
+    if let Some((kept, found)) = kept.zip(scrubbing::found(cluster, observed)) {
+        outdated.retain(|ordinal| !would_hide_fault(observed, *ordinal));
+        if outdated.is_empty() {
+            let claim = names::claim(&cluster.name, kept);
+            return Restart::Wait(format!(
+                "somebody deleted {claim}, which goes when {} stops, and {found}",
+                name(kept)
+            ));
+        }
+    }
     if let Some(ordinal) = lost.filter(|_| outdated.is_empty()) {
         return Restart::Wait(format!(
             "somebody deleted {}, which goes when {} stops, with what no majority of others has",
@@ -182,8 +193,20 @@ fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
 }
 
 /// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
-/// somebody deleted its claim. An old view does not tell: it may lack this broker, or the shards that need it.
+/// somebody deleted its claim.
 pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
+    takes_majority_along(observed, ordinal) || scrubbing::keeps_running(observed, ordinal)
+}
+
+/// Whether a broker that serves would come back with a fault that it knows of no more: nothing would keep the volume of another
+/// one then.
+fn would_hide_fault(observed: &Observed, ordinal: u32) -> bool {
+    scrubbing::is_faulty(observed, ordinal) && serves_clients(observed, ordinal) && !loses_volume(observed, ordinal)
+}
+
+/// Whether a shard has no majority without the volume of a broker, which goes as soon as that stops. An old view does not tell: it
+/// may lack this broker, or the shards that need it.
+pub(super) fn takes_majority_along(observed: &Observed, ordinal: u32) -> bool {
     let is_needed = |view: &ClusterStatus| {
         // One that stops already with its volume is not to be counted on, though it answers while it hands over.
         let stop = observed.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some());

@@ -17,15 +17,17 @@ use crate::{
         plan::COMES_BACK_WITHIN,
         restart,
         scale::is_emptied,
+        scrubbing,
         trial::{CLAIM_GOES, why_refused},
         volumes::is_bound,
     },
     names,
 };
 
-/// A broker with damage counts as in sync, and ends when it fills another one from that place. Only its metrics tell of it.
+/// A broker with damage counts as in sync, and ends when it fills another one from that place. It tells of that only once it has
+/// come there since its start.
 const OTHERS_ARE_SOUND: &str = "the scrubbing of the others has ended a pass and found no fault (the operator does not see \
-                                that: docs/troubleshooting.md, \"Before a volume is given up\")";
+                                whether a pass has ended: docs/troubleshooting.md, \"Before a volume is given up\")";
 
 /// Something that keeps a broker from running.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,13 +193,14 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
             && !observed.lost_volumes.contains_key(ordinal)
     });
     let going: Vec<u32> = going.map(|(ordinal, _)| *ordinal).collect();
-    let next = *going.first()?;
+    // A broker with a fault goes first: the others wait for that.
+    let next = *going.iter().find(|ordinal| scrubbing::is_faulty(observed, **ordinal)).or(going.first())?;
     let first = names::pod(&cluster.name, next);
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
     // Its broker may run on and be in sync, and is not to be counted on.
     let is_one_lost =
         observed.pods.keys().filter_map(|ordinal| observed.claims.get(ordinal)).any(|claim| phase(claim) == "Lost");
-    let advice = match going.iter().find(|ordinal| restart::takes_data_along(observed, **ordinal)) {
+    let advice = match going.iter().find(|ordinal| restart::takes_majority_along(observed, **ordinal)) {
         Some(needed) => format!(
             "and {} has what no majority of the others has: do not stop it before that is consumed, or its mirrors are there",
             names::pod(&cluster.name, *needed)
@@ -208,7 +211,9 @@ pub(crate) fn of_going_claims(cluster: &Cluster, observed: &Observed) -> Option<
         None if is_one_lost => {
             "so do not stop it before the broker whose volume is gone has one again, and is in sync".to_owned()
         }
-        None => match batches::keeps_away(cluster, observed, next) {
+        None => match scrubbing::keeps_volume(cluster, observed, next)
+            .or_else(|| batches::keeps_away(cluster, observed, next))
+        {
             Some(why) => format!("so do not stop it now: {why}"),
             None => format!(
                 "which comes back empty and is filled by the others; have it done while every shard is in sync and \
@@ -265,7 +270,7 @@ pub(crate) fn of_claims(cluster: &Cluster, observed: &Observed) -> Vec<Trouble> 
 fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
     let pod = names::pod(&cluster.name, ordinal);
     if observed.current_view().is_some_and(|view| majority::lost_without(view, &[ordinal]).is_empty()) {
-        match no_return(cluster, observed, ordinal) {
+        match scrubbing::keeps_volume(cluster, observed, ordinal).or_else(|| no_return(cluster, observed, ordinal)) {
             Some(first) => format!("else see to this first: {first}"),
             None => format!(
                 "else delete the claim and then the pod {pod}, and the broker fetches its data from the others; where it \

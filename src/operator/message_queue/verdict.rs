@@ -17,7 +17,7 @@ use crate::{
         plan::Plan,
         restart,
         scale::{self, Step},
-        shrink,
+        scrubbing, shrink,
         trouble::{self, Trouble},
         update::{Gate, Update},
         volumes,
@@ -57,7 +57,8 @@ pub(crate) fn judge(
     let scale = scale(cluster, observed, plan, done);
     let awaited_claim = plan.kept.as_ref().and_then(|kept| archive_claims::awaited(cluster, kept, observed));
     let update = update(cluster, plan, done, formation, awaited_claim.as_ref());
-    let storage = with_filling(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
+    let storage = with_fault(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
+    let storage = with_filling(storage, cluster, observed);
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
@@ -344,6 +345,15 @@ fn storage(cluster: &Cluster, plan: &Plan, done: &Done, observed: &Observed, tro
     verdict(kind, true, Reason::VolumesBound, format!("all {bound} volumes are bound{besides}"))
 }
 
+/// What scrubbing has found is told once. Any other reason stays, as people and the operator go by those: also for the cure.
+fn with_fault(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
+    match scrubbing::found(cluster, observed).filter(|found| !storage.message.contains(found.as_str())) {
+        Some(found) if storage.status == Some(true) => verdict(storage.kind, false, Reason::ScrubbingFoundFault, found),
+        Some(found) => Verdict { message: format!("{found}; besides, {}", storage.message), ..storage },
+        None => storage,
+    }
+}
+
 /// Whatever else is said of volumes, it does not hide that one fills. That comes first, as the rest may end with a command.
 fn with_filling(storage: Verdict, cluster: &Cluster, observed: &Observed) -> Verdict {
     match volumes::how_full(cluster, observed).filter(|_| storage.reason != Reason::VolumeFills) {
@@ -535,6 +545,7 @@ fn waits_for_people(reason: Reason) -> bool {
             | Reason::WindowAwaited
             | Reason::VolumeFills
             | Reason::VolumeGoing
+            | Reason::ScrubbingFoundFault
     )
 }
 
