@@ -129,6 +129,24 @@ pub struct ClusterStatus {
     pub user_stamp: Option<String>,
 }
 
+impl ClusterStatus {
+    /// Whether a shard has a leader, and a majority within reach. Who loses its majority goes on being named as the leader. A voter
+    /// that answers and is behind counts: it catches up by itself.
+    #[must_use]
+    pub fn is_led(&self, shard: &ShardView) -> bool {
+        let answers = |voter: u64| self.nodes.iter().any(|node| node.id == voter && node.reachable);
+        let is_there = |voter: u64| shard.in_sync.contains(&voter) || answers(voter);
+        let has_majority = |side: &Vec<u64>| side.iter().filter(|voter| is_there(**voter)).count() > side.len() / 2;
+        shard.leader.is_some() && shard.sides().iter().all(has_majority)
+    }
+
+    /// How many shards are not [led](Self::is_led).
+    #[must_use]
+    pub fn shards_without_leader(&self) -> usize {
+        self.shards.iter().filter(|shard| !self.is_led(shard)).count()
+    }
+}
+
 /// A node, as its cluster sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -177,6 +195,14 @@ pub struct ShardView {
     /// No queue has its number of mirrors, and it goes where it keeps a node from being emptied.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removable: bool,
+}
+
+impl ShardView {
+    /// Who needs a majority: the voters, or, while these are being changed, those before and those after, each by themselves.
+    #[must_use]
+    pub fn sides(&self) -> &[Vec<u64>] {
+        if self.sides.is_empty() { std::slice::from_ref(&self.voters) } else { &self.sides }
+    }
 }
 
 /// `GET /admin/v1/safe-to-stop`.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ferrymq_admin_api::{Client, Draining, NodeRemoval, NodeView, ShardView};
+use ferrymq_admin_api::{Client, ClusterStatus, Draining, NodeRemoval, NodeView};
 
 use super::CtlError;
 
@@ -35,7 +35,7 @@ pub(super) async fn run(client: &Client, ordinal: u32, undo: bool, no_wait: bool
                 "broker {ordinal} holds nothing; `ferrymq ctl remove {ordinal}` takes it out of the cluster\n"
             ));
         }
-        let state = progress(node, &cluster.shards);
+        let state = progress(node, &cluster);
         if told.as_ref() != Some(&state) {
             eprintln!("{state}");
             told = Some(state);
@@ -45,9 +45,8 @@ pub(super) async fn run(client: &Client, ordinal: u32, undo: bool, no_wait: bool
 }
 
 /// How far it is, as a line.
-fn progress(node: &NodeView, shards: &[ShardView]) -> String {
-    let without = shards.iter().filter(|shard| shard.leader.is_none()).count();
-    let waits = match without {
+pub(super) fn progress(node: &NodeView, cluster: &ClusterStatus) -> String {
+    let waits = match cluster.shards_without_leader() {
         0 => String::new(),
         1 => "; a shard has no leader, and waits for a majority of its brokers".to_owned(),
         more => format!("; {more} shards have no leader, and wait for a majority of their brokers"),

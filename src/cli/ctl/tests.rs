@@ -74,6 +74,17 @@ async fn a_cluster_is_shown_by_brokers_and_shards() {
     );
 }
 
+#[test]
+fn a_drain_says_that_it_waits_for_a_shard_whose_leader_has_lost_its_majority() {
+    let body = r#"{"clusterId":"c","messages":0,"queues":0,
+        "nodes":[{"id":12,"ordinal":1,"uuid":"u-1","reachable":false,"leaders":0,"replicas":1,"draining":true}],
+        "shards":[{"id":1,"placedOn":[11,13],"voters":[11,12],"leader":11,"inSync":[11],"healthy":false}]}"#;
+    let mut cluster: ferrymq_admin_api::ClusterStatus = serde_json::from_str(body).unwrap();
+    assert!(drain::progress(&cluster.nodes[0], &cluster).contains("waits for a majority"));
+    cluster.nodes[0].reachable = true;
+    assert!(!drain::progress(&cluster.nodes[0], &cluster).contains("waits"), "it catches up by itself");
+}
+
 #[tokio::test]
 async fn a_broker_that_is_removed_is_to_be_stopped_only_when_it_is_listed_no_more() {
     let folder = tempfile::tempdir().unwrap();

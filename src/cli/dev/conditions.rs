@@ -94,7 +94,7 @@ impl Cluster<'_> {
         let Some(status) = self.status else {
             return (false, Reason::ClusterUnreachable, format!("{of_all}, and none tells how the cluster is"));
         };
-        match status.shards.iter().filter(|shard| shard.leader.is_none()).count() {
+        match status.shards_without_leader() {
             0 => (true, Reason::AllServing, of_all),
             without => (
                 false,
@@ -255,6 +255,13 @@ mod tests {
         let told = conditions(&nodes, Some(&status(vec![shard(None, false)])), Step::Formed);
         assert_eq!(told[0].0, Reason::ShardsWithoutLeader);
         assert_eq!(told[1].0, Reason::ReplicasBehind);
+    }
+
+    #[test]
+    fn a_cluster_is_not_ready_by_a_leader_that_has_lost_its_majority() {
+        let nodes = [node(0, Phase::Serving), node(1, Phase::Serving)];
+        let alone = ShardView { voters: vec![1, 2], ..shard(Some(1), false) };
+        assert_eq!(conditions(&nodes, Some(&status(vec![alone])), Step::Formed)[0].0, Reason::ShardsWithoutLeader);
     }
 
     #[test]

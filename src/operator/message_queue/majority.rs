@@ -20,41 +20,29 @@ pub(crate) fn lost_without<'a>(view: &'a ClusterStatus, away: &[u32]) -> Vec<&'a
         let lacks_them = |voters: &Vec<u64>| {
             voters.iter().any(|voter| gone.contains(voter)) && beyond_majority(voters, is_there).is_none()
         };
-        shard.leader.is_none() || sides(shard).iter().any(lacks_them)
+        shard.leader.is_none() || shard.sides().iter().any(lacks_them)
     };
     view.shards.iter().filter(is_lost).collect()
 }
 
 /// Whether a shard has no majority without these nodes, however well all others are.
 pub(crate) fn rests_on(shard: &ShardView, nodes: &[u64]) -> bool {
-    sides(shard).iter().any(|voters| {
+    shard.sides().iter().any(|voters| {
         voters.iter().any(|voter| nodes.contains(voter))
             && beyond_majority(voters, |voter| !nodes.contains(&voter)).is_none()
     })
 }
 
-/// Whether a shard has a leader, and a majority within reach. Who loses its majority goes on being named as the leader. A voter
-/// that answers and is behind counts: it catches up by itself.
-pub(crate) fn is_led(view: &ClusterStatus, shard: &ShardView) -> bool {
-    let answers = |voter: u64| view.nodes.iter().any(|node| node.id == voter && node.reachable);
-    let is_there = |voter: u64| shard.in_sync.contains(&voter) || answers(voter);
-    shard.leader.is_some() && sides(shard).iter().all(|voters| beyond_majority(voters, is_there).is_some())
-}
-
-/// Whether the catalogue [is led](is_led). Else the view may be of the past: a leader that is cut off names itself still.
+/// Whether the catalogue [is led](ClusterStatus::is_led). Else the view may be of the past: a leader that is cut off
+/// names itself still.
 pub(crate) fn is_catalogue_led(view: &ClusterStatus) -> bool {
-    view.catalogue_leader.is_some() && view.shards.iter().filter(|shard| shard.id == 0).all(|shard| is_led(view, shard))
+    view.catalogue_leader.is_some() && view.shards.iter().filter(|shard| shard.id == 0).all(|shard| view.is_led(shard))
 }
 
 /// How many mirrors of a shard may go before it has no majority, where these are there.
 pub(crate) fn spare(shard: &ShardView, is_there: impl Fn(u64) -> bool) -> u64 {
-    let sides = sides(shard).iter().map(|voters| beyond_majority(voters, &is_there).unwrap_or_default());
+    let sides = shard.sides().iter().map(|voters| beyond_majority(voters, &is_there).unwrap_or_default());
     sides.min().unwrap_or_default()
-}
-
-/// Who needs a majority: the voters, or, while these are being changed, those before and those after, each by themselves.
-fn sides(shard: &ShardView) -> &[Vec<u64>] {
-    if shard.sides.is_empty() { std::slice::from_ref(&shard.voters) } else { &shard.sides }
 }
 
 /// How many of these voters are there beyond a majority; none where there is no majority.

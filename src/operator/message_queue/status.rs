@@ -17,7 +17,7 @@ use crate::{
         act::{self, Done},
         backups,
         dereference::Observed,
-        endpoints, majority,
+        endpoints,
         plan::Plan,
         trouble::Trouble,
         update::{Gate, Update},
@@ -239,7 +239,7 @@ fn messages(view: &ClusterStatus) -> Option<i64> {
 fn shards(view: &ClusterStatus) -> ShardSummary {
     let shards = &view.shards;
     let healthy = shards.iter().filter(|shard| shard.healthy).count();
-    let without_leader = shards.iter().filter(|shard| !majority::is_led(view, shard)).count();
+    let without_leader = view.shards_without_leader();
     ShardSummary {
         total: count(shards.len()),
         healthy: count(healthy),

@@ -210,7 +210,7 @@ fn replication(observed: &Observed) -> Verdict {
         return unknown(kind, observed.view_error.clone().unwrap_or_else(|| "no broker serves yet".to_owned()));
     };
     let total = view.shards.len();
-    let without = view.shards.iter().filter(|shard| !majority::is_led(view, shard)).count();
+    let without = view.shards_without_leader();
     if without > 0 {
         let message = format!(
             "{without} of {total} shards have no leader with a majority: they choose one, or too few of their mirrors \
