@@ -188,4 +188,7 @@ pub struct QueueView {
     pub consumers: u32,
     /// The node that leads its shard.
     pub leader: Option<u64>,
+    /// Its shard is not [led](crate::ClusterStatus::is_led), though a leader may be named still. An earlier build does not say it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits: bool,
 }

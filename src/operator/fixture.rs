@@ -79,6 +79,7 @@ pub(crate) fn topic_view(topic: &CheckedTopic) -> TopicView {
         messages: 7,
         consumers: 1,
         leader: Some(1),
+        waits: false,
     });
     TopicView {
         declaration: topic::declaration(topic),

@@ -133,8 +133,13 @@ mod tests {
         ] {
             let spec = format!("{{cluster: orders, name: {long}, {fields}}}");
             let resource = topic_resource(&spec);
-            let partition =
-                |at: i32| QueueView { name: format!("{long}-{at}"), messages: 0, consumers: 0, leader: None };
+            let partition = |at: i32| QueueView {
+                name: format!("{long}-{at}"),
+                messages: 0,
+                consumers: 0,
+                leader: None,
+                waits: false,
+            };
             let partitions = (0..resource.spec.partitions).map(partition).collect();
             let bytes = weight(&TopicView { partitions, ..topic_view(&topic(&spec)) });
             assert!((bytes..bytes + 2 * FOR_EACH).contains(&allowance(&resource)), "{fields}");

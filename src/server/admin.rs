@@ -336,7 +336,8 @@ fn view_of(view: broker::TopicView) -> TopicView {
 }
 
 fn queue_of(queue: broker::QueueView) -> QueueView {
-    QueueView { name: queue.name, messages: queue.messages, consumers: queue.consumers, leader: queue.leader }
+    let broker::QueueView { name, messages, consumers, leader, waits } = queue;
+    QueueView { name, messages, consumers, leader, waits }
 }
 
 fn refused(refusal: TopicRefusal) -> AdminError {

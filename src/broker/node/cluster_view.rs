@@ -147,6 +147,14 @@ impl ShardView {
         self.leader.is_some() && self.sides.iter().eq([&self.placed_on]) && self.in_sync == self.voters
     }
 
+    /// It has a leader, and a majority is in sync or answers: the rule that readers of the admin API have for a whole cluster,
+    /// `ClusterStatus::is_led`.
+    pub(super) fn is_led(&self, answers: impl Fn(u64) -> bool) -> bool {
+        let is_there = |voter: u64| self.in_sync.contains(&voter) || answers(voter);
+        let there = |side: &BTreeSet<u64>| side.iter().filter(|voter| is_there(**voter)).count();
+        self.leader.is_some() && self.sides.iter().all(|side| is_majority(there(side), side.len()))
+    }
+
     /// Where it would have no majority without this node: how many others are in sync, and how many it takes.
     fn lacks_without(&self, node: u64) -> Option<(usize, usize)> {
         let lacking = self.sides.iter().map(|side| {
@@ -393,6 +401,19 @@ mod tests {
         assert!(!view.is_healthy());
         assert_eq!(view.lacks_without(1), Some((0, 1)));
         assert_eq!((view.lacks_without(2), view.lacks_without(3)), (None, None));
+    }
+
+    #[test]
+    fn a_shard_is_led_while_a_majority_is_in_sync_or_answers() {
+        let is_led = |voters: &[u64], in_sync: &[u64], answering: &[u64]| {
+            let side = ShardReport { shard: 7, voters: voters.into(), in_sync: in_sync.into(), messages: 5 };
+            let led = Led { leader: 1, reports: vec![side] };
+            shard_view(7, voters.iter().copied().collect(), Some(&led)).is_led(|node| answering.contains(&node))
+        };
+        assert!(!is_led(&[1, 2], &[1], &[1, 3]));
+        assert!(is_led(&[1, 2, 3], &[1], &[1, 2]), "one is restarted, and another one is behind");
+        assert!(is_led(&[1, 2, 3], &[1, 2], &[1]), "only the leader reaches the second");
+        assert!(!shard_view(7, BTreeSet::from([1]), None).is_led(|_| true));
     }
 
     #[test]

@@ -106,6 +106,8 @@ pub struct QueueView {
     pub consumers: u32,
     /// The node that leads its shard. Where there is none, its messages and consumers are not known, and count as 0.
     pub leader: Option<u64>,
+    /// Its shard has no leader, or one whose majority is out of reach.
+    pub waits: bool,
 }
 
 /// Why a topic was not declared or removed.
@@ -303,9 +305,9 @@ impl Inner {
         });
         let counts: HashMap<u64, QueueCounts> = try_join_all(counted).await?.into_iter().flatten().collect();
         let view = |place: Place| {
-            let counts = counts.get(&place.id).copied().unwrap_or_default();
-            let QueueCounts { messages, consumers, .. } = counts;
-            QueueView { name: place.name, messages, consumers, leader: leader(place.shard) }
+            let QueueCounts { messages, consumers, .. } = counts.get(&place.id).copied().unwrap_or_default();
+            let waits = shards.get(&place.shard).is_none_or(|shard| !shard.is_led(|node| reports.contains_key(&node)));
+            QueueView { name: place.name, messages, consumers, leader: leader(place.shard), waits }
         };
         let views = found.into_iter().map(|found| {
             let replicated = found.places().all(|place| shards.get(&place.shard).is_some_and(ShardView::is_healthy));

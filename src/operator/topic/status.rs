@@ -76,7 +76,7 @@ pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, n
         _ => return true,
     };
     let said = |view: &TopicView| {
-        let leaders = queues(view).map(|queue| (queue.name.clone(), queue.leader)).collect::<Vec<_>>();
+        let leaders = queues(view).map(|queue| (queue.name.clone(), queue.leader, queue.waits)).collect::<Vec<_>>();
         (view.declaration.clone(), view.in_sync, view.drift.clone(), view.replicated, view.fewer_mirrors, leaders)
     };
     let counted = |status: &TopicStatus| (status.messages, status.consumers);
@@ -206,6 +206,8 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
     } else {
         (ConditionType::InSync, Some(false), Reason::Drifted, format!("{}; it is being mended", view.drift))
     };
+    let not_led = queues(view).filter(|queue| queue.leader.is_none() || queue.waits);
+    let leaderless: Vec<&str> = not_led.map(|queue| queue.name.as_str()).collect();
     let replicated = if queues(view).next().is_none() {
         (ConditionType::Replicated, Some(true), Reason::NothingToMirror, "there are no queues".to_owned())
     } else if let Some(mirrors) = view.fewer_mirrors.filter(|_| view.replicated) {
@@ -219,17 +221,14 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
         let message = "every queue has a leader and all of its mirrors".to_owned();
         (ConditionType::Replicated, Some(true), Reason::AllMirrored, message)
     } else {
-        let leaderless: Vec<&str> =
-            queues(view).filter(|queue| queue.leader.is_none()).map(|queue| queue.name.as_str()).collect();
         let message = if leaderless.is_empty() {
             "mirrors of its queues are missing or catch up".to_owned()
         } else {
-            format!("without a leader: {}", leaderless.join(", "))
+            format!("without a leader that has a majority: {}", leaderless.join(", "))
         };
         (ConditionType::Replicated, Some(false), Reason::UnderReplicated, message)
     };
-    let leaderless = queues(view).any(|queue| queue.leader.is_none());
-    let ready = match (view.in_sync, leaderless) {
+    let ready = match (view.in_sync, !leaderless.is_empty()) {
         (true, false) => (ConditionType::Ready, Some(true), Reason::Declared, format!("topic {name} serves")),
         (false, _) => (ConditionType::Ready, Some(false), Reason::Drifted, in_sync.3.clone()),
         (true, true) => (ConditionType::Ready, Some(false), Reason::UnderReplicated, replicated.3.clone()),
@@ -357,6 +356,19 @@ mod tests {
         }
         let status = status(&Plan::Settled { view: Arc::new(view), default_mirrors: Some(3) });
         assert_eq!(says(&status, ConditionType::Ready), ("False".to_owned(), "UnderReplicated".to_owned()));
+    }
+
+    #[test]
+    fn a_queue_whose_leader_has_lost_its_majority_is_not_ready_and_is_counted_still() {
+        let behind = TopicView { replicated: false, ..topic_view(&topic(SPEC)) };
+        let mut waiting = behind.clone();
+        waiting.queues.first_mut().unwrap().waits = true;
+        let seen = |view: &TopicView| status(&Plan::Settled { view: Arc::new(view.clone()), default_mirrors: Some(3) });
+        assert_eq!(says(&seen(&behind), ConditionType::Ready).0, "True");
+        assert_eq!(says(&seen(&waiting), ConditionType::Ready), ("False".to_owned(), "UnderReplicated".to_owned()));
+        assert_eq!(seen(&waiting).messages, Some(7));
+        let known = Topic { status: Some(seen(&behind)), ..topic_resource(SPEC) };
+        assert!(is_to_be_looked_at(&known, Some(&behind), Some(&waiting)));
     }
 
     #[test]

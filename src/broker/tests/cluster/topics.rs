@@ -145,6 +145,8 @@ async fn a_topic_that_may_go_only_if_it_is_empty_does_not_begin_to_while_a_queue
         while tokio::time::timeout(Duration::from_secs(2), client.session.check_queue(&second)).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        let life = cluster.node(other).topics().await.unwrap().topics.remove(0);
+        assert!(life.queues.iter().any(|queue| queue.name == "second" && queue.waits), "{life:?}");
         let refused = cluster.node(other).remove_topic("/", "life", "o", true, true, None).await;
         // Only the count, which is before any deletion, names the queue.
         assert!(matches!(&refused, Err(TopicRefusal::Unavailable(why)) if why.starts_with("queue '")), "{refused:?}");
