@@ -42,6 +42,10 @@ pub struct ShardRemoval {
     /// Only says what would become of its queues.
     #[serde(default)]
     pub dry_run: bool,
+    /// The [fingerprint](ShardLoss::fingerprint) of a dry run: it is refused where something else is left by now. An earlier build
+    /// passes over it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
 }
 
 /// What becomes of the queues of a shard that is given up.
@@ -50,6 +54,9 @@ pub struct ShardRemoval {
 pub struct ShardLoss {
     /// For people: which queues, what they go on with, and what may be missing.
     pub message: String,
+    /// Stands for what they go on with. An earlier build does not say it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
 }
 
 /// `POST /admin/v1/recovery`, asked of a node that has its data where most others lost theirs at one time: the cluster goes on with

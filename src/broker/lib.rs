@@ -58,8 +58,8 @@ pub use node::ReplicaState;
 pub use node::{
     Binding, ClusterView, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, LedShard, MessageCounts, Node,
     NodeView, Objects, Phase, PlacementRefusal, QueueFigures, QueueInTopic, QueueTotals, QueueView, Recovery,
-    RestorationView, RestoreOrder, SafeToStop, ScrubFigures, Scrubbing, Settings, ShardCounts, ShardView, StartError,
-    Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared, UserPermission,
-    UserRefusal, UserView,
+    RestorationView, RestoreOrder, SafeToStop, ScrubFigures, Scrubbing, Settings, ShardCounts, ShardLoss, ShardView,
+    StartError, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared,
+    UserPermission, UserRefusal, UserView,
 };
 pub use session::Session;

@@ -158,7 +158,7 @@ impl AdminPort for FakeNode {
         if !removal.dry_run {
             return Err(AdminError::new(Reason::WouldNotFit, format!("shard {} is not lost", removal.shard)));
         }
-        Ok(ShardLoss { message: "queues 'a' lose all of their messages, and stay".to_owned() })
+        Ok(ShardLoss { message: "queues 'a' lose all of their messages, and stay".to_owned(), fingerprint: None })
     }
 
     async fn recover(&self, request: RecoveryRequest) -> Result<RecoveryView, AdminError> {

@@ -163,9 +163,10 @@ async fn a_broker_is_emptied_and_then_removed() {
 async fn it_is_said_what_is_lost_with_a_shard_before_that_is_given_up() {
     let served = Served::start(FakeNode::serving()).await;
     let client = served.client();
-    let loss = client.give_up_shard(&ShardRemoval { shard: 7, dry_run: true }).await.unwrap();
+    let loss = client.give_up_shard(&ShardRemoval { shard: 7, dry_run: true, fingerprint: None }).await.unwrap();
     assert!(loss.message.contains("lose all of their messages"));
-    let refused = client.give_up_shard(&ShardRemoval { shard: 7, dry_run: false }).await.unwrap_err();
+    let refused =
+        client.give_up_shard(&ShardRemoval { shard: 7, dry_run: false, fingerprint: None }).await.unwrap_err();
     assert_eq!(refused.to_string(), "shard 7 is not lost");
 }
 

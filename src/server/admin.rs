@@ -172,9 +172,11 @@ impl AdminPort for Port {
         self.node.remove_node(ordinal).await.map_err(not_placed)
     }
 
-    async fn give_up_shard(&self, ShardRemoval { shard, dry_run }: ShardRemoval) -> Result<ShardLoss, AdminError> {
+    async fn give_up_shard(&self, removal: ShardRemoval) -> Result<ShardLoss, AdminError> {
         self.formed()?;
-        self.node.give_up_shard(shard, dry_run).await.map(|message| ShardLoss { message }).map_err(not_placed)
+        let ShardRemoval { shard, dry_run, fingerprint } = removal;
+        let loss = self.node.give_up_shard(shard, dry_run, fingerprint.as_deref()).await.map_err(not_placed)?;
+        Ok(ShardLoss { message: loss.message, fingerprint: Some(loss.fingerprint) })
     }
 
     async fn recover(&self, RecoveryRequest { yes }: RecoveryRequest) -> Result<RecoveryView, AdminError> {

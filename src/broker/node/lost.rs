@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use crc_fast::crc32_iscsi;
 use ferrymq_core::Refusal;
 use ferrymq_replication::{Group, GroupView, Machine, NodeId};
 use futures::future::join_all;
@@ -28,6 +29,15 @@ use crate::{
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// How often shards are looked at that nothing is lost with, while a node that was replaced is not forgotten.
 const LOOK_AT_DISPENSABLE: Duration = Duration::from_secs(5);
+
+/// What becomes of the queues of a shard that is given up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShardLoss {
+    /// Which queues, what they go on with, and what may be missing, as a sentence.
+    pub message: String,
+    /// Stands for the node whose mirror they go on with, if any, and whether that has all that was confirmed.
+    pub fingerprint: String,
+}
 
 /// When it was decided that a shard is given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +167,11 @@ pub(super) fn most_of(left: &BTreeMap<NodeId, Remains>) -> Option<(NodeId, bool)
     Some((*node, !was_left_behind && !most.sides.is_empty() && most.sides.iter().all(is_covered)))
 }
 
+/// Stands for what [`most_of`] says of a shard. Not for its queues: clients go on declaring some, to which nothing is confirmed.
+fn fingerprint_of(shard: u32, most: Option<(NodeId, bool)>) -> String {
+    format!("{:08x}", crc32_iscsi(format!("{shard} {most:?}").as_bytes()))
+}
+
 impl Inner {
     /// Replaces shards of which nothing is left, where this node leads the catalogue: those that were without a leader the
     /// last time already, and of which every node says that it has nothing.
@@ -175,7 +190,7 @@ impl Inner {
                 Some(true) if is_made => {}
                 Some(_) => {
                     if matches!(self.catalogue(|catalogue| catalogue.given_up.contains(&shard)), Ok(true))
-                        && let Err(error) = self.give_up_as(shard, Decided::Before).await
+                        && let Err(error) = self.give_up_as(shard, Decided::Before, None).await
                     {
                         tracing::debug!(shard, %error, "a shard does not go on yet with what is left of it");
                     }
@@ -245,11 +260,11 @@ impl Inner {
         if !self.is_unused(shard)? {
             return Ok(());
         }
-        self.give_up_shard(shard, true).await?;
+        self.give_up_shard(shard, true, None).await?;
         // In this order: it has no majority for good, so nothing is confirmed to a queue that comes after this look.
         self.catch_up().await?;
         if self.is_unused(shard)? {
-            self.give_up_shard(shard, false).await?;
+            self.give_up_shard(shard, false, None).await?;
         }
         Ok(())
     }
@@ -372,12 +387,22 @@ impl Inner {
     }
 
     /// Gives up a shard of which no majority can come back, as a person decides: another one takes its queues, and what is left of
-    /// them. Gives what is lost by that, as a sentence; a dry run changes nothing.
-    pub(super) async fn give_up_shard(&self, shard: u32, dry_run: bool) -> Result<String, PlacementRefusal> {
-        self.give_up_as(shard, if dry_run { Decided::NotYet } else { Decided::Now }).await
+    /// them. Gives what is lost by that; a dry run changes nothing. `expected` is the fingerprint of the one that was decided by.
+    pub(super) async fn give_up_shard(
+        &self,
+        shard: u32,
+        dry_run: bool,
+        expected: Option<&str>,
+    ) -> Result<ShardLoss, PlacementRefusal> {
+        self.give_up_as(shard, if dry_run { Decided::NotYet } else { Decided::Now }, expected).await
     }
 
-    async fn give_up_as(&self, shard: u32, decided: Decided) -> Result<String, PlacementRefusal> {
+    async fn give_up_as(
+        &self,
+        shard: u32,
+        decided: Decided,
+        expected: Option<&str>,
+    ) -> Result<ShardLoss, PlacementRefusal> {
         // A broker that this one has not heard of may have all of it.
         self.catch_up().await?;
         let seen = self.seen_of_catalogue();
@@ -430,11 +455,18 @@ impl Inner {
                 format!("{queues} lose all of their messages, and stay; some may lie in data that {brokers} set aside")
             }
         };
+        let fingerprint = fingerprint_of(shard, most);
+        if expected.is_some_and(|expected| expected != fingerprint) {
+            return Err(PlacementRefusal::Refused(format!(
+                "what is left of shard {shard} is not what that fingerprint stands for, and nothing is changed. As it is \
+                 now, {told}; decide anew by `ferrymq ctl give-up {shard}`"
+            )));
+        }
         if decided != Decided::NotYet {
             self.replace(shard, most, seen).await?;
             tracing::error!(shard, told, "a shard was given up, as no majority of it could come back");
         }
-        Ok(told)
+        Ok(ShardLoss { message: told, fingerprint })
     }
 
     /// Puts another shard in the place of one, of which so much is left as [`most_of`] says, on the nodes that there were at

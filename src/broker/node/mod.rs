@@ -135,6 +135,7 @@ pub use level::LATEST_LEVEL;
 pub(crate) use level::OUTGROWN;
 #[cfg(feature = "simulation")]
 pub use looked_into::ReplicaState;
+pub use lost::ShardLoss;
 pub use membership::{FirstNode, FirstUser, FormError, Formation, RestoreOrder};
 pub use phase::Phase;
 pub use placement::PlacementRefusal;

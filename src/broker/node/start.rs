@@ -15,7 +15,8 @@ use tokio::sync::watch;
 
 use super::{
     ClusterView, FormError, Formation, Inner, Objects, Phase, PlacementRefusal, Recovery, RestorationView, SafeToStop,
-    Scrubbing, Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal, UserView,
+    Scrubbing, ShardLoss, Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal,
+    UserView,
 };
 use crate::{
     archiving::{ArchiveFigures, ArchiveOpener, Archiving, BackupView},
@@ -333,14 +334,20 @@ impl Node {
         self.0.remove_node(ordinal).await
     }
 
-    /// Gives up a shard of which no majority can come back: its queues go on with what is left. Gives what may be missing, as a
-    /// sentence; a dry run changes nothing.
+    /// Gives up a shard of which no majority can come back: its queues go on with what is left. Gives what may be missing; a dry
+    /// run changes nothing.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: a majority may come back, or not every node says what it has.
-    pub async fn give_up_shard(&self, shard: u32, dry_run: bool) -> Result<String, PlacementRefusal> {
-        self.0.give_up_shard(shard, dry_run).await
+    /// [`PlacementRefusal`]: a majority may come back, not every node says what it has, or what is left has another fingerprint
+    /// than is expected.
+    pub async fn give_up_shard(
+        &self,
+        shard: u32,
+        dry_run: bool,
+        expected: Option<&str>,
+    ) -> Result<ShardLoss, PlacementRefusal> {
+        self.0.give_up_shard(shard, dry_run, expected).await
     }
 
     /// Has a cluster of which most nodes lost their data at one time go on with what this one has, and others that are left. Gives

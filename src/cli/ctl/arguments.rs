@@ -93,6 +93,10 @@ pub enum Command {
         /// Does it.
         #[arg(long)]
         yes: bool,
+
+        /// What was printed without `--yes`: nothing is given up where something else is left by now.
+        #[arg(long, requires = "yes")]
+        fingerprint: Option<String>,
     },
     /// Has a cluster that lost most of its volumes at one time go on with what this broker has.
     ///

@@ -124,7 +124,9 @@ async fn carry_out(arguments: &Arguments) -> Result<Answer, CtlError> {
         Command::HandOver => hand_over(&client()?).await?.into(),
         Command::Drain { ordinal, undo, no_wait } => drain::run(&client()?, *ordinal, *undo, *no_wait).await?.into(),
         Command::Remove { ordinal } => drain::remove(&client()?, *ordinal, drain::LEAVES_WITHIN).await?.into(),
-        Command::GiveUp { shard, yes } => give_up::run(&client()?, *shard, *yes).await?.into(),
+        Command::GiveUp { shard, yes, fingerprint } => {
+            give_up::run(&client()?, *shard, *yes, fingerprint.clone()).await?.into()
+        }
         Command::Recover { yes } => recover::run(&client()?, *yes).await?.into(),
         Command::Form { file } => form(&client()?, file).await?.into(),
         Command::Journal(command) => journal::run(command).await?,

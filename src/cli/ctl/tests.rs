@@ -116,6 +116,21 @@ async fn it_is_said_what_is_lost_with_a_shard_and_how_that_is_given_up() {
 }
 
 #[tokio::test]
+async fn a_shard_is_given_up_only_by_the_fingerprint_of_its_dry_run_where_the_broker_has_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let body = r#"{"message":"no queue is in it","fingerprint":"0a1b2c3d"}"#;
+    let config = broker_of_many(folder.path(), "200 OK", &[body, body]).await;
+    let refused = run(&typed(&format!("give-up 7 --yes --config {config}"))).await.unwrap_err().to_string();
+    assert!(refused.ends_with("`ferrymq ctl give-up 7 --yes --fingerprint 0a1b2c3d` gives it up"), "{refused}");
+    let answer = run(&typed(&format!("give-up 7 --yes --fingerprint 0a1b2c3d --config {config}"))).await.unwrap();
+    assert_eq!(answer.text, "shard 7 is given up: no queue is in it\n");
+
+    let earlier = r#"{"message":"no queue is in it"}"#;
+    let config = broker_of_many(folder.path(), "200 OK", &[earlier, earlier]).await;
+    assert_eq!(run(&typed(&format!("give-up 7 --yes --config {config}"))).await.unwrap().text, answer.text);
+}
+
+#[tokio::test]
 async fn it_is_said_what_a_cluster_goes_on_with_that_lost_most_of_its_volumes() {
     let folder = tempfile::tempdir().unwrap();
     let body = r#"{"queues":"queues 'a'","newest":1700000000000,"missing":[],"others":["broker 1 has lost its data"]}"#;

@@ -188,7 +188,7 @@ impl AdminPort for FakeNode {
     }
 
     async fn give_up_shard(&self, _: ShardRemoval) -> Result<ShardLoss, AdminError> {
-        Ok(ShardLoss { message: String::new() })
+        Ok(ShardLoss { message: String::new(), fingerprint: None })
     }
 
     async fn recover(&self, _: RecoveryRequest) -> Result<RecoveryView, AdminError> {

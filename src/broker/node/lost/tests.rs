@@ -206,9 +206,22 @@ async fn queues_that_were_to_go_on_with_what_was_set_aside_since_begin_empty_onl
     let (node, [with_queue, unused]) = having_set_aside("its maker").await;
     assert!(node.shard_record(with_queue).is_some());
     assert!(node.shard_record(unused).is_none());
-    let told = node.give_up_shard(with_queue, false).await.unwrap();
+    let told = node.give_up_shard(with_queue, false, None).await.unwrap().message;
     assert!(told.ends_with("some may lie in data that broker 0 set aside"), "{told}");
     assert!(node.shard_record(with_queue).is_none());
+}
+
+#[tokio::test]
+async fn no_queue_begins_empty_by_a_dry_run_that_found_a_mirror() {
+    let (node, [shard, _]) = having_set_aside("its maker").await;
+    let with_all = fingerprint_of(shard, Some((2, true)));
+    let refused = node.give_up_shard(shard, false, Some(&with_all)).await.unwrap_err().to_string();
+    assert!(refused.contains("As it is now, queues 'q' lose all of their messages"), "{refused}");
+    assert!(node.shard_record(shard).is_some());
+
+    let anew = node.give_up_shard(shard, true, None).await.unwrap();
+    assert_eq!(node.give_up_shard(shard, false, Some(&anew.fingerprint)).await.unwrap(), anew);
+    assert!(node.shard_record(shard).is_none());
 }
 
 #[tokio::test]

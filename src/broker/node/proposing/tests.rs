@@ -62,7 +62,7 @@ async fn a_shard_is_not_given_up_where_a_node_has_come_in_since_all_were_asked()
     let shard = queue.shard % 12 + 1;
     group.machine().catalogue.apply(Command::ShardBegun { shard });
 
-    let outcome = held_up(&node, node.give_up_shard(shard, false), &[Command::AddNode(NodeRecord::at(1))]).await;
+    let outcome = held_up(&node, node.give_up_shard(shard, false, None), &[Command::AddNode(NodeRecord::at(1))]).await;
     assert!(matches!(outcome, Err(PlacementRefusal::Unavailable(_))), "{outcome:?}");
     assert!(!group.machine().catalogue.is_lost(shard));
 }

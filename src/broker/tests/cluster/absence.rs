@@ -24,7 +24,12 @@ impl Cluster {
     async fn is_not_lost_to(&self, shard: u32, ordinal: u32) {
         let wanted = format!("is not lost: broker {ordinal} has a mirror");
         let said = async {
-            while !self.node(0).give_up_shard(shard, true).await.is_err_and(|why| why.to_string().contains(&wanted)) {
+            while !self
+                .node(0)
+                .give_up_shard(shard, true, None)
+                .await
+                .is_err_and(|why| why.to_string().contains(&wanted))
+            {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -202,7 +207,7 @@ async fn a_shard_of_which_too_little_is_left_goes_on_with_that_once_a_person_giv
         assert_eq!(lost.len(), 8);
 
         cluster.stop(1).await;
-        let refused = cluster.node(0).give_up_shard(lost[0], false).await.unwrap_err();
+        let refused = cluster.node(0).give_up_shard(lost[0], false, None).await.unwrap_err();
         assert!(refused.to_string().contains("is not lost: broker 0 has a mirror of it"), "{refused}");
         cluster.remove_data(1);
         cluster.start(1).await;
@@ -211,14 +216,14 @@ async fn a_shard_of_which_too_little_is_left_goes_on_with_that_once_a_person_giv
             for dry_run in [true, false] {
                 // Until all know who came in the place of whom, it may come back.
                 let told = loop {
-                    match cluster.node(0).give_up_shard(shard, dry_run).await {
-                        Ok(told) => break told,
+                    match cluster.node(0).give_up_shard(shard, dry_run, None).await {
+                        Ok(loss) => break loss.message,
                         Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
                     }
                 };
                 assert!(told.contains("'two") && told.contains("go on with all that was confirmed"), "{told}");
             }
-            assert!(cluster.node(0).give_up_shard(shard, false).await.is_err(), "there is none any more");
+            assert!(cluster.node(0).give_up_shard(shard, false, None).await.is_err(), "there is none any more");
         }
         cluster.all_healthy().await;
         let mut left = 0;
@@ -256,7 +261,7 @@ async fn what_is_left_of_a_shard_goes_on_though_the_other_mirror_is_lost_again_b
             cluster.lose_data(1).await;
             cluster.is_not_lost_to(shard, other).await;
             cluster.start(1).await;
-            while cluster.node(0).give_up_shard(shard, false).await.is_err() {
+            while cluster.node(0).give_up_shard(shard, false, None).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
@@ -303,7 +308,7 @@ async fn what_is_left_of_a_shard_goes_on_though_the_other_mirror_was_placed_else
         let next = cluster.node(0).cluster().await.unwrap().shards.last().unwrap().id + 1;
         cluster.lose_data(1).await;
         cluster.start(1).await;
-        while cluster.node(0).give_up_shard(first, false).await.is_err() {
+        while cluster.node(0).give_up_shard(first, false, None).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         cluster.stop(1).await;
