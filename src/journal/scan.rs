@@ -75,11 +75,13 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Searches everything behind a tail for records that were written there.
+    /// Searches everything from a tail on for records that were written there. One at the tail itself proves nothing: its batch
+    /// begins no later than it does. Only its header counts among the remains, as it is no record without that: to zero all of
+    /// a write that a full disk has cut short takes the room that was lacking, where the file system copies on write.
     pub(crate) fn beyond(&mut self, tail: u64) -> io::Result<Beyond> {
         let mut beyond = Beyond { proof: None, remains_end: tail };
         let (seal, limit) = (self.seal, self.limit);
-        let mut start = tail.saturating_add(ALIGNMENT);
+        let mut start = tail;
         while start.saturating_add(RECORD_HEADER_BYTES) <= limit {
             let length = (STEP + RECORD_HEADER_BYTES).min(limit - start);
             let bytes = self.bytes(start, length)?.unwrap_or_default();
@@ -91,6 +93,12 @@ impl<'a> Scan<'a> {
                         continue;
                     };
                     let Ok(header) = RecordHeader::decode(header, seal, offset) else { continue };
+                    if offset == tail {
+                        if !header.mark {
+                            beyond.remains_end = tail + RECORD_HEADER_BYTES;
+                        }
+                        continue;
+                    }
                     beyond.remains_end = beyond.remains_end.max(header.end(offset).min(limit));
                     if u64::from(header.batch) > tail {
                         beyond.proof = Some(offset);

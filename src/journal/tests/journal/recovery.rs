@@ -2,7 +2,7 @@
 
 use std::{error::Error, path::Path, sync::Arc};
 
-use ferrymq_journal::{Journal, OpenError, Options, RecordHead};
+use ferrymq_journal::{Journal, OpenError, Options, RecordHead, verify};
 use ferrymq_testkit::SimulatedDisk;
 
 use crate::fixture::{DIRECTORY, THIRD, append, begin, open, path, put, put_all, record, try_open};
@@ -28,6 +28,31 @@ fn a_torn_tail_is_cut_and_never_joins_what_is_appended_later() {
     disk.wait_for_held_sync();
     let disk = disk.kill();
     assert_eq!(open(&disk).sequences(), [1, 5]);
+}
+
+#[test]
+fn a_last_record_of_which_only_the_payload_was_torn_never_comes_back() {
+    for seed in 0..20 {
+        let disk = SimulatedDisk::new(seed);
+        let journal = open(&disk).journal;
+        put(&journal, 1, 50);
+        disk.hold_syncs();
+        let (torn, _) = begin(&journal, vec![record(2, 50)]).unwrap();
+        disk.wait_for_held_sync();
+        let disk = disk.kill();
+        drop(journal);
+        assert!(disk.flip_bit(&path(1), torn[0].offset + 40, 3));
+        let found = verify(&disk, Path::new(DIRECTORY)).unwrap().torn_tail;
+        assert_eq!(found.map(|tail| (tail.offset, tail.end)), Some((torn[0].offset, torn[0].offset + 36)));
+        let opened = open(&disk);
+        assert_eq!(opened.sequences(), [1]);
+        // The mark in the place of its header is not synced.
+        let disk = disk.power_loss();
+        drop(opened);
+        // As where another record has the same payload, and only that reaches the disk.
+        assert!(disk.flip_bit(&path(1), torn[0].offset + 40, 3));
+        assert_eq!(open(&disk).sequences(), [1], "seed {seed}");
+    }
 }
 
 #[test]
