@@ -280,6 +280,11 @@ impl Lead {
         self.doubts.insert(node, Doubt::new(epoch, node, &mut self.handouts));
     }
 
+    /// Whether all consumers of a queue are of nodes that are to tell anew: that they have left may not have come here.
+    pub(super) fn doubts_consumers_of(&self, queue: QueueId) -> bool {
+        self.handouts.get(&queue).is_some_and(|handout| handout.keys().all(|key| self.doubts.contains_key(&key.node)))
+    }
+
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
     pub(super) fn hand_out(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
         self.unread.remove(id);

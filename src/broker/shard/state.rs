@@ -157,7 +157,8 @@ impl ShardState {
     }
 
     /// Attaches a consumer; `None` where this replica does not lead, or does not know yet who has a queue for itself, and where
-    /// it is being decided whether the queue stays.
+    /// it is being decided whether the queue stays. Also where those in its way may have left: until their nodes have told, or
+    /// are gone.
     pub(crate) fn attach(&mut self, node: NodeId, attachment: &Attachment) -> Option<bool> {
         let lead = self.lead.as_mut()?;
         let Some(id) = QueueId::new(attachment.queue) else { return Some(false) };
@@ -165,6 +166,9 @@ impl ShardState {
             return None;
         }
         let attached = lead.attach(id, consumer_of(node, attachment), UnderWay::default());
+        if !attached && lead.doubts_consumers_of(id) {
+            return None;
+        }
         self.hand_out(id);
         Some(attached)
     }

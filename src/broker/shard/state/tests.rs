@@ -549,6 +549,25 @@ fn a_consumer_has_a_queue_for_itself_that_an_earlier_one_of_its_node_had() {
 }
 
 #[test]
+fn nobody_is_refused_for_a_consumer_that_may_have_left_while_a_link_was_broken() {
+    let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1)]]);
+    let alone = |consumer| Attachment { exclusive: true, ..attachment(consumer) };
+    assert_eq!(state.attach(2, &alone(7)), Some(true));
+    state.doubt(3, 1);
+    for (epoch, attachments, is_free) in [(1, vec![alone(7)], false), (2, Vec::new(), true)] {
+        assert_eq!(state.attach(3, &alone(9)), Some(false));
+        state.doubt(2, epoch);
+        assert_eq!(state.attach(3, &alone(9)), None);
+        state.claim(2, 1, Claims { epoch, attachments, ..Claims::default() });
+        assert_eq!(state.attach(3, &alone(9)), Some(is_free));
+    }
+    // Node 3 never tells.
+    assert_eq!(state.attach(2, &attachment(8)), None);
+    state.node_gone(3);
+    assert_eq!(state.attach(2, &attachment(8)), Some(true));
+}
+
+#[test]
 fn a_leader_looks_for_spare_room_only_where_much_was_settled() {
     let (mut state, _) = leader(&Arc::new(Told::default()), &[&[(QUEUE, 1); 60]]);
     assert!((1..=60).all(|consumer| state.get(ConsumerKey { node: 2, consumer }, QUEUE.get(), false, 1).is_some()));
