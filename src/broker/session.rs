@@ -408,12 +408,11 @@ impl SessionPort for Session {
         self.may_change_exchange(name)?;
         self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
+        // In any case: an earlier deletion that this node hears of only later would be taken for this one.
+        self.node.catch_up().await?;
         // The command looks only at bindings, and must do the same at brokers of every version.
-        if if_unused {
-            self.node.catch_up().await?;
-            if self.node.catalogue(|catalogue| catalogue.feeds_partitions(&virtual_host, &name))? {
-                return Err(Refusal::InUse { kind: Kind::Exchange, name, virtual_host });
-            }
+        if if_unused && self.node.catalogue(|catalogue| catalogue.feeds_partitions(&virtual_host, &name))? {
+            return Err(Refusal::InUse { kind: Kind::Exchange, name, virtual_host });
         }
         self.change(Command::DeleteExchange { virtual_host, name, if_unused }).await.map(|_| ())
     }

@@ -15,7 +15,7 @@ const REMEMBERED: usize = 1024;
 pub(crate) enum Subject {
     /// Who is a node, and who is being emptied.
     Nodes,
-    /// One topic or user, by a hash of its name.
+    /// One topic, user, exchange or binding, by a hash of its name.
     Declared(u64),
 }
 
@@ -35,6 +35,19 @@ impl Subject {
             _ => return Self::Nodes,
         }
         Self::Declared(hasher.finish())
+    }
+
+    /// The exchange or binding that a command removes. These have no numbers: it would remove one that was made anew as well.
+    pub(crate) fn removed_by(command: &Command) -> Option<Self> {
+        let mut hasher = DefaultHasher::new();
+        match command {
+            Command::DeleteExchange { virtual_host, name, .. } => ("exchange", virtual_host, name).hash(&mut hasher),
+            Command::Unbind { virtual_host, binding } => {
+                ("binding", virtual_host, &binding.exchange, &binding.queue, &binding.key).hash(&mut hasher);
+            }
+            _ => return None,
+        }
+        Some(Self::Declared(hasher.finish()))
     }
 }
 
@@ -59,8 +72,12 @@ impl Changes {
 
     /// Whether it is certain that something has not changed behind an entry.
     pub(super) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
-        let mut behind = self.last.iter().rev().take_while(|(at, _)| *at > index);
-        self.known_since.is_some_and(|since| since <= index) && behind.all(|(_, changed)| *changed != subject)
+        self.known_since.is_some_and(|since| since <= index) && !self.has_changed_since(subject, index)
+    }
+
+    /// Whether it is certain that it has.
+    pub(super) fn has_changed_since(&self, subject: Subject, index: u64) -> bool {
+        self.last.iter().rev().take_while(|(at, _)| *at > index).any(|(_, changed)| *changed == subject)
     }
 }
 

@@ -51,14 +51,16 @@ pub(crate) struct CatalogueMachine {
     pub(crate) supports: u32,
     is_outgrown: bool,
     changes: Changes,
+    /// Of exchanges and bindings. Apart from the other changes, which clients would have forgotten in no time.
+    removals: Changes,
 }
 
 impl CatalogueMachine {
     pub(crate) fn new() -> (Self, watch::Receiver<u64>) {
         let (applied, watch) = watch::channel(0);
         let (catalogue, users) = (Catalogue::default(), watch::channel(0).0);
-        let changes = Changes::default();
-        (Self { catalogue, applied, users, supports: LATEST_LEVEL, is_outgrown: false, changes }, watch)
+        let (changes, removals) = (Changes::default(), Changes::default());
+        (Self { catalogue, applied, users, supports: LATEST_LEVEL, is_outgrown: false, changes, removals }, watch)
     }
 
     /// What changes whenever a user does.
@@ -69,6 +71,11 @@ impl CatalogueMachine {
     /// Whether it is certain that something has not changed behind this entry.
     pub(crate) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
         self.changes.is_same_since(subject, index)
+    }
+
+    /// Whether it is certain that a command has removed an exchange or a binding behind this entry, or found it gone.
+    pub(crate) fn was_removed_since(&self, removed: Subject, index: u64) -> bool {
+        self.removals.has_changed_since(removed, index)
     }
 
     fn tell_users(&self) {
@@ -99,6 +106,7 @@ impl Machine for CatalogueMachine {
         // A node goes only as it is being emptied, or as the numbers of nodes are counted on.
         let (next_node, draining) = (self.catalogue.records.next_node, self.catalogue.draining.clone());
         let declared = command.as_ref().map(Subject::of).filter(|subject| *subject != Subject::Nodes);
+        let removed = command.as_ref().and_then(Subject::removed_by);
         let answer = match command {
             Some(command) => self.catalogue.apply(command),
             None => Answer::Denied(Denied::Not { reason: "the command is of a newer version".into() }),
@@ -107,6 +115,7 @@ impl Machine for CatalogueMachine {
         self.changes.note(at.index, has_other_nodes.then_some(Subject::Nodes));
         // Also the removal of what is not there: its declaration may be on its way.
         self.changes.note(at.index, declared.filter(|_| !matches!(answer, Answer::Denied(_))));
+        self.removals.note(at.index, removed.filter(|_| answer == Answer::Done));
         self.is_outgrown |= self.catalogue.level > self.supports;
         if !self.is_outgrown {
             self.applied.send_replace(at.index);
@@ -169,6 +178,7 @@ impl CatalogueMachine {
         }
         self.catalogue = saved;
         self.changes = Changes::default();
+        self.removals = Changes::default();
         self.catalogue.user_index.version = version;
         self.applied.send_modify(|_| ());
         self.tell_users();

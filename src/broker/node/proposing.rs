@@ -7,7 +7,7 @@ use ferrymq_core::Refusal;
 use ferrymq_replication::{Pending, ProposeError};
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout_at},
 };
 
 use super::{
@@ -39,6 +39,14 @@ impl Inner {
             *seen = seen.and(Some(index));
         }
         Ok(answer)
+    }
+
+    /// Whether an exchange or a binding was removed behind the entry `seen`, as by an attempt whose answer was lost: what is there
+    /// now was made anew. Where this node does not catch up in time, it goes by what it has.
+    pub(super) async fn was_removed_since(&self, removed: Subject, seen: u64, until: Instant) -> bool {
+        // In a box: each change would have room for it, and few get here.
+        let _ = Box::pin(timeout_at(until.min(Instant::now() + ATTEMPT), self.catch_up())).await;
+        self.catalogue.get().is_some_and(|open| open.group.machine().was_removed_since(removed, seen))
     }
 }
 

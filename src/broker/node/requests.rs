@@ -58,6 +58,9 @@ impl Inner {
 
     /// Has the catalogue's leader apply a command; gives the entry that it is, and the answer. One that must not come
     /// late names the entry that was `seen` before it was decided: see `proposing.rs`.
+    ///
+    /// One that removes an exchange or a binding is not sent again where that was removed behind what this node's copy has now.
+    /// So who asks for it has caught up, or goes by that copy.
     pub(super) async fn commit(&self, command: Command, seen: Option<u64>) -> Result<(u64, Answer), Refusal> {
         self.may_write(&command)?;
         let bytes = CatalogueMachine::encode(&command).map_err(|error| unavailable(&error.to_string()))?;
@@ -69,6 +72,7 @@ impl Inner {
             return Err(Refusal::Precondition { reason });
         }
         let until = Instant::now() + PATIENCE;
+        let removal = Subject::removed_by(&command).map(|removed| (removed, self.seen_of_catalogue()));
         let _turn = self.crowd.turn(&command, until).await?;
         loop {
             match timeout(ATTEMPT, self.propose_anywhere(&bytes, seen)).await {
@@ -82,6 +86,11 @@ impl Inner {
                     ));
                 }
                 _ => tokio::time::sleep(PAUSE).await,
+            }
+            if let Some((removed, before)) = removal
+                && self.was_removed_since(removed, before, until).await
+            {
+                return Ok((self.seen_of_catalogue(), Answer::Done));
             }
         }
     }

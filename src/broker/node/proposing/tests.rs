@@ -1,10 +1,11 @@
 use std::{pin::pin, time::Duration};
 
+use ferrymq_core::ExchangeKind;
 use futures::FutureExt;
 use tokio::{task::yield_now, time::timeout};
 
 use crate::{
-    catalogue::{CatalogueMachine, Command, NodeRecord},
+    catalogue::{Answer, BindingRecord, CatalogueMachine, Command, ExchangeRecord, NodeRecord},
     link::{Reply, decode, encode},
     node::{
         Inner, PlacementRefusal,
@@ -83,5 +84,37 @@ async fn the_leader_has_no_shard_go_on_with_a_node_that_was_replaced_since_anoth
         let reply = timeout(IN_TIME, node.answer_call(2, call)).await.unwrap();
         assert!(matches!(reply, Ok(Reply::Answer { .. })), "{reply:?}");
         assert_eq!(group.machine().catalogue.is_lost(queue.shard), is_given_up);
+    }
+}
+
+#[tokio::test]
+async fn a_removal_without_an_answer_is_sent_again_only_where_it_has_not_taken_effect() {
+    let host = || "/".to_owned();
+    let exchange = ExchangeRecord { kind: ExchangeKind::Direct, durable: true, auto_delete: false, internal: false };
+    let binding = |key: &str| BindingRecord { exchange: "e".into(), queue: "q".into(), key: key.into() };
+    let declare = Command::DeclareExchange { virtual_host: host(), name: "e".into(), exchange };
+    let bind = Command::Bind { virtual_host: host(), binding: binding("k") };
+    let unbind = |key: &str| Command::Unbind { virtual_host: host(), binding: binding(key) };
+    let delete = |name: &str| Command::DeleteExchange { virtual_host: host(), name: name.into(), if_unused: false };
+    for (removal, meanwhile, stays) in [
+        (unbind("k"), unbind("k"), true),
+        (unbind("k"), unbind("another"), false),
+        (delete("e"), delete("e"), true),
+        (delete("e"), delete("another"), false),
+    ] {
+        let (node, ..) = leader().await;
+        for command in [&declare, &bind] {
+            node.catalogue.get().unwrap().group.machine().catalogue.apply(command.clone());
+        }
+        // Nobody leads, so it gets no answer. It cannot tell its own attempt from what is written meanwhile.
+        let mut asked = pin!(node.change_for_client(removal.clone()));
+        assert!(asked.as_mut().now_or_never().is_none());
+        lead_catalogue(&node).await;
+        for command in [&meanwhile, &declare, &bind] {
+            assert_eq!(node.change(command.clone()).await.unwrap(), Answer::Done);
+        }
+        assert_eq!(timeout(IN_TIME, asked).await.unwrap().unwrap(), Answer::Done);
+        let is_there = node.catalogue(|catalogue| catalogue.answer_if_unchanged(&removal).is_none()).unwrap();
+        assert_eq!(is_there, stays);
     }
 }
