@@ -59,6 +59,7 @@
 //! | `statistics.rs` | the node in figures |
 //! | `topics.rs` | topics: declaring, removing and looking at them, for the admin API |
 //! | `topic_list.rs` | the list of all topics, which the operator follows |
+//! | `topic_names.rs` | whether the names and numbers of a topic can be |
 //! | `topic_room.rs` | whether there is memory for the bindings of a topic |
 //! | `looked_into.rs` | what only a simulation asks |
 //! | `fixture.rs` | nodes for tests |
@@ -121,6 +122,7 @@ mod statistics;
 mod stop;
 mod succession;
 mod topic_list;
+mod topic_names;
 mod topic_room;
 mod topics;
 mod upkeep;
