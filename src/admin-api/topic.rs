@@ -101,8 +101,8 @@ pub struct TopicRemoval {
     /// Refuse with [`Reason::NotEmpty`](crate::Reason::NotEmpty) where a queue has messages.
     pub only_if_empty: bool,
     /// The names of the queues that its owner wants it to have by now, which it may not have got to declare. Any other queue of
-    /// it fares as by that declaration: it goes only where it is empty, and holds nothing up. None: all that were declared last.
-    /// Counts only with `delete`.
+    /// it fares as by that declaration: it goes only where it is empty and nobody else has bound it, and holds nothing up. None:
+    /// all that were declared last. Counts only with `delete`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub queues: Option<Vec<String>>,
 }

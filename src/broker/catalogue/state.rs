@@ -333,13 +333,18 @@ impl Catalogue {
         }
     }
 
+    /// The exchanges that a queue is bound to.
+    pub(super) fn exchanges_of(&self, id: QueueId) -> impl Iterator<Item = &str> {
+        let bound = self.bound_to.range((id, String::new())..).take_while(move |(queue, _)| *queue == id);
+        bound.map(|(_, exchange)| exchange.as_str())
+    }
+
     /// Removes a queue and its bindings; exchanges that are to go with their last binding go too.
     pub(super) fn remove_queue(&mut self, host: &str, name: &str) -> Option<QueueRecord> {
         let content = self.records.virtual_hosts.get(host)?;
         let id = QueueId::new(content.queues.get(name)?.id)?;
-        let exchanges = self.bound_to.range((id, String::new())..).take_while(|(queue, _)| *queue == id);
         let bindings: Vec<BindingRecord> =
-            exchanges.flat_map(|(_, exchange)| content.bindings_between(exchange, name)).cloned().collect();
+            self.exchanges_of(id).flat_map(|exchange| content.bindings_between(exchange, name)).cloned().collect();
         for binding in bindings {
             self.remove_binding(host, &binding, id);
         }

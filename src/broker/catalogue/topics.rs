@@ -194,6 +194,15 @@ impl Catalogue {
         there.filter(|binding| binding.exchange != topic.name && own.contains(&binding.queue)).cloned().collect()
     }
 
+    /// Whether somebody else has bound a queue of a topic: to another exchange than the topic's, and not as its `bindings` say.
+    pub(crate) fn is_bound_by_others(&self, topic: &TopicSpec, queue: QueueId) -> bool {
+        let Some((host, name, _)) = self.queue_by_id(queue) else { return false };
+        let Some(content) = self.records.virtual_hosts.get(host) else { return false };
+        let others = self.exchanges_of(queue).filter(|exchange| *exchange != topic.name);
+        let mut bindings = others.flat_map(|exchange| content.bindings_between(exchange, name));
+        bindings.any(|there| !topic.bindings.iter().any(|own| own.source == there.exchange && own.key == there.key))
+    }
+
     /// Whether a topic is there, and is still of who declared it so.
     pub(crate) fn has_topic(&self, topic: &TopicSpec) -> bool {
         let record = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));

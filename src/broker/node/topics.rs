@@ -211,8 +211,8 @@ impl Inner {
         self.create_queues_of(&spec).await.map(Ok).map_err(TopicRefusal::from)
     }
 
-    /// Deletes queues that an earlier declaration had and this one has not, where they are empty. The others stay, and are
-    /// nobody's.
+    /// Deletes queues that an earlier declaration had and this one has not, where they are empty and nobody else has bound
+    /// them. The others stay, and are nobody's.
     ///
     /// All else of the new declaration counts first: it may be refused, and what is published meanwhile needs its queues. Those
     /// that go are the topic's until then: no other one adopts them, and whoever declares it again finishes what was interrupted.
@@ -237,11 +237,19 @@ impl Inner {
         }
         let counted = self.messages_in(&left_out).await;
         for queue in left_out {
-            if counted.get(&queue.id.get()).is_none_or(|messages| *messages == 0) {
+            if !self.stays(spec, &queue, &counted)? {
                 self.delete_queue(&queue, Only { if_empty: true, if_unused: false }).await?;
             }
         }
         Ok(Ok(()))
+    }
+
+    /// Whether a queue that is taken out of a topic stays: it has messages, or the routing of somebody else rests on it.
+    ///
+    /// Consumers do not keep it: they are told that it goes, and would not be told that nothing leads to it any more.
+    fn stays(&self, spec: &TopicSpec, queue: &QueuePlace, counted: &HashMap<u64, u64>) -> Result<bool, Refusal> {
+        let has_messages = counted.get(&queue.id.get()).is_some_and(|messages| *messages > 0);
+        self.catalogue(|catalogue| has_messages || catalogue.is_bound_by_others(spec, queue.id))
     }
 
     /// The messages of queues, by their numbers; without those whose leader does not say so in time. By one question to each shard,
@@ -387,7 +395,7 @@ impl Inner {
     }
 
     /// Deletes the queues of a topic. Where only those that are empty may go, it begins only if all are. Those that are
-    /// left out stay where they have messages, and hold nothing up by that.
+    /// left out may [stay](Self::stays), and hold nothing up by that.
     async fn delete_queues_of(
         &self,
         spec: &TopicSpec,
@@ -414,15 +422,14 @@ impl Inner {
             }
         }
         for queue in queues {
-            // It is left out, and stays.
-            if counted.get(&queue.id.get()).is_some_and(|messages| *messages > 0) {
+            let may_stay = left_out.contains(&queue.name);
+            if may_stay && self.stays(spec, &queue, &counted)? {
                 continue;
             }
             // Each may take long. Where the topic was given up meanwhile, the rest may be the next one's.
             if !self.catalogue(|catalogue| catalogue.has_topic(spec))? {
                 break;
             }
-            let may_stay = left_out.contains(&queue.name);
             let deletion = self.delete_queue(&queue, Only { if_empty: if_empty || may_stay, if_unused: false }).await?;
             if !may_stay && let Deletion::NotEmpty { messages } = deletion {
                 // Somebody was quicker.

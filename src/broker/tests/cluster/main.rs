@@ -51,6 +51,7 @@ mod shortages;
 mod sources;
 mod space;
 mod statistics;
+mod taken_out;
 mod topics;
 mod users;
 

@@ -1,0 +1,43 @@
+//! Queues that are taken out of their topics, and put back.
+
+use ferrymq_broker::{Binding, Topic};
+use ferrymq_core::BindingDeclaration;
+
+use super::{topics::topic, *};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_queue_that_a_client_has_bound_stays_when_it_is_taken_out_of_its_topic() {
+    in_time(async {
+        for (is_removed, keeps_bindings) in [(false, true), (false, false), (true, true)] {
+            let cluster = Cluster::of(1).await;
+            let (node, client) = (cluster.node(0), cluster.client(0).await);
+            client.declare("billing").await;
+            let (source, routing_key) = (ExchangeName::new("amq.direct").unwrap(), RoutingKey::new("bill").unwrap());
+            let queue = QueueName::new("billing").unwrap();
+            let binding = BindingDeclaration { source: source.clone(), queue, routing_key };
+            client.session.bind(binding).await.unwrap();
+            let life = |queues: &[&str]| {
+                let bindings = vec![Binding { source: "amq.direct".into(), routing_key: "life".into() }];
+                Topic { bindings, ..topic("life", queues) }
+            };
+            node.declare_topic(life(&["billing", "own"]), None).await.unwrap();
+            if is_removed {
+                node.remove_topic("/", "life", "o", true, false, Some(&[][..])).await.unwrap();
+            } else {
+                // A binding that goes in the same edit is not taken for a client's.
+                let edited = if keeps_bindings { life(&[]) } else { topic("life", &[]) };
+                let view = node.declare_topic(edited.clone(), None).await.unwrap();
+                assert_eq!((view.topic, view.drift), (edited, String::new()));
+            }
+            assert_eq!(client.messages("billing").await, Ok(0));
+            let gone = client.messages("own").await;
+            assert!(matches!(gone, Err(Refusal::NotFound { .. })), "{gone:?}");
+            for (key, is_bound) in [("bill", true), ("life", false)] {
+                let sent = Message { exchange: source.clone(), ..message(key, "m") };
+                let published = client.session.publish(sent, None, None).await.unwrap();
+                assert_eq!(matches!(published, Published::Routed), is_bound, "{key}");
+            }
+        }
+    })
+    .await;
+}
