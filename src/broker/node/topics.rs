@@ -503,7 +503,8 @@ fn topic_refusal(why: Denied, topic: &Topic) -> TopicRefusal {
     match why {
         Denied::Owned { owner } => TopicRefusal::Owned { owner },
         Denied::NotAdopted { name, .. } => TopicRefusal::Incompatible(format!(
-            "'{name}' is there already, and the topic's adoption is Refuse; remove it, or let the topic adopt it"
+            "'{name}' is there already, and the topic's adoption is Refuse; set that to AdoptIfCompatible once, or \
+             remove '{name}', which deletes its bindings, and a queue's messages"
         )),
         why @ (Denied::Inequivalent { .. } | Denied::Locked { .. } | Denied::FewerPartitions { .. }) => {
             TopicRefusal::Incompatible(refusal_of(why, &topic.virtual_host).to_string())

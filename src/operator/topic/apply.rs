@@ -69,8 +69,8 @@ async fn declare_over_left_behind(
     }
     if let Some(queue) = not_adopted(topic, link, &others) {
         let why = format!(
-            "'{queue}' is there already, from a Topic that is no more, and the topic's adoption is Refuse; remove it, or let the \
-             topic adopt it"
+            "'{queue}' is there already, from a Topic that is no more, and the topic's adoption is Refuse; set that to \
+             AdoptIfCompatible once, or remove '{queue}', which deletes its bindings and messages"
         );
         return Err(CallError::Refused(AdminError::new(Refusal::Incompatible, why)));
     }

@@ -1,6 +1,6 @@
 //! Queues that are taken out of their topics, and put back.
 
-use ferrymq_broker::{Binding, Topic};
+use ferrymq_broker::{Binding, Topic, TopicRefusal};
 use ferrymq_core::BindingDeclaration;
 
 use super::{topics::topic, *};
@@ -38,6 +38,26 @@ async fn an_empty_queue_that_a_client_has_bound_stays_when_it_is_taken_out_of_it
                 assert_eq!(matches!(published, Published::Routed), is_bound, "{key}");
             }
         }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_that_adopts_nothing_is_told_how_it_gets_a_queue_back_with_its_messages() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let (node, mut client) = (cluster.node(0), cluster.client(0).await);
+        let refusing = |queues: &[&str]| Topic { adopt: false, ..topic("life", queues) };
+        node.declare_topic(refusing(&["paid"]), None).await.unwrap();
+        client.publish("paid", "m").await;
+        client.all_confirmed().await;
+        node.declare_topic(refusing(&[]), None).await.unwrap();
+        let refused = node.declare_topic(refusing(&["paid"]), None).await;
+        let Err(TopicRefusal::Incompatible(why)) = refused else { panic!("{refused:?}") };
+        assert!(why.contains("; set that to AdoptIfCompatible once") && why.contains("a queue's messages"), "{why}");
+        node.declare_topic(topic("life", &["paid"]), None).await.unwrap();
+        assert_eq!(node.declare_topic(refusing(&["paid"]), None).await.unwrap().drift, "");
+        assert_eq!(client.messages("paid").await, Ok(1));
     })
     .await;
 }
