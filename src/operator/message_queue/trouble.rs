@@ -158,7 +158,8 @@ fn of_strangers(cluster: &Cluster, observed: &Observed) -> Option<Trouble> {
         reason: Reason::TokenUnknown,
         message: format!(
             "{} do not know the token in Secret {}, which was changed, or made anew; they serve clients, and read it when \
-             they start: put the old one back, {advice}",
+             they start. Meanwhile changes of users do not reach them, so old passwords and deleted users still log in: put \
+             the old token back unless it has leaked, {advice}",
             all.join(", "),
             names::token_secret(&cluster.name)
         ),
@@ -541,6 +542,7 @@ mod tests {
         assert_eq!((trouble.reason, trouble.stalls), (Reason::TokenUnknown, true));
         assert!(trouble.message.starts_with("orders-0, orders-2 do not know the token in Secret orders-token"));
         assert!(trouble.message.contains("kubectl delete pod orders-0 orders-2 --namespace"), "{}", trouble.message);
+        assert!(trouble.message.contains("changes of users do not reach them"), "{}", trouble.message);
     }
 
     #[test]
