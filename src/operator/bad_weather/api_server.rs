@@ -156,6 +156,11 @@ impl ApiServer {
         self.writes_of("/events")
     }
 
+    /// Whether there is a warning with this reason among them.
+    pub(super) fn has_warning(&self, reason: &str) -> bool {
+        self.state().objects.values().any(|object| object["type"] == "Warning" && object["reason"] == reason)
+    }
+
     async fn answer(&self, request: Request<Body>) -> Result<Answer, BoxError> {
         let (parts, body) = request.into_parts();
         let (method, path) = (parts.method, parts.uri.path().to_owned());

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     context::Context,
     fixture::{context_with_client, resource, settings, user_resource},
-    message_queue::{apply, dereference},
+    message_queue::{self, apply, dereference},
     metrics::Stores,
     names::FIELD_MANAGER,
     objects::{Kind, Object},
@@ -139,6 +139,32 @@ async fn a_new_cluster_gets_nothing_of_the_secrets_that_were_in_its_way() {
     assert_ne!(observed.credentials.password, "old", "whoever knows it logs in");
     assert_ne!(observed.credentials.token, "old");
     assert!(observed.lost_authorities.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_takes_the_token_out_is_warned_that_it_is_put_back() {
+    let path = "/api/v1/namespaces/shop/secrets/orders-token";
+    for (what, is_warned) in [("token", true), ("Secret", true), ("labels", false)] {
+        let server = ApiServer::new(Weather::Fine);
+        let context = Arc::new(context_with_client(server.client()));
+        let cluster = || Arc::new(serde_json::from_value::<MessageQueue>(server.cluster()).unwrap());
+        let _ = message_queue::reconcile(cluster(), Arc::clone(&context)).await;
+        server.keep_formed(|_| {});
+        dereference::read(&cluster(), &context).await.unwrap();
+        let before = server.object(path).unwrap();
+        let mut changed = before.clone();
+        match what {
+            "token" => changed["data"]["token"] = json!(""),
+            _ => changed["metadata"]["labels"] = json!({}),
+        }
+        server.keep(path, changed);
+        if what == "Secret" {
+            server.remove(path);
+        }
+        let _ = message_queue::reconcile(cluster(), context).await;
+        assert_eq!(server.object(path).unwrap()["data"], before["data"], "without its {what}");
+        assert_eq!(server.has_warning("TokenPutBack"), is_warned, "without its {what}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -81,6 +81,7 @@ use kube::{
 use crate::{
     context::Context,
     error::{ReconcileError, chain},
+    links::secret_text,
     message_queue::{
         act::Done,
         apply::Written,
@@ -91,6 +92,7 @@ use crate::{
         trouble::Trouble,
         validate::{Checked, Obstacle},
     },
+    names,
     objects::{Kind, Object},
 };
 
@@ -154,7 +156,7 @@ pub(crate) async fn reconcile(resource: Arc<MessageQueue>, context: Arc<Context>
         match write_and_act(resource, &cluster, &observed, &plan, &objects, &context, &mut done).await {
             Ok(written) if !written.is_empty() => {
                 tell_renewals(resource, &cluster, &plan, &context).await;
-                tell_made(resource, &written, &context).await;
+                tell_made(resource, &observed, &written, &context).await;
                 // What was just written is looked at anew before anything is built on it.
                 context.snapshots.forget(&key);
                 let status = status::of(resource, &cluster, &observed, &plan, &done);
@@ -223,7 +225,7 @@ async fn write_and_act(
 }
 
 /// Tells of what a cluster that runs did not have any more.
-async fn tell_made(resource: &MessageQueue, written: &[Written], context: &Context) {
+async fn tell_made(resource: &MessageQueue, observed: &Observed, written: &[Written], context: &Context) {
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     if !formation.is_some_and(|formation| formation.complete) {
         return;
@@ -231,6 +233,19 @@ async fn tell_made(resource: &MessageQueue, written: &[Written], context: &Conte
     for Written { title, .. } in written.iter().filter(|written| written.is_new) {
         let note = format!("{title} was not there, and is made");
         context.tell(resource, EventType::Normal, "ObjectMade", "Heal", note).await;
+    }
+    // Who takes the token out may want another one. None is made for that: it may as well be a mishap, and brokers would not
+    // answer the operator until all of them are restarted.
+    let name = names::token_secret(&resource.name_any());
+    let had_token = observed.secret(&name).is_some_and(|secret| secret_text(&secret, names::TOKEN_FILE).is_some());
+    let title = format!("{} {name}", Kind::Secret.as_str());
+    if !had_token && written.iter().any(|written| written.title == title) {
+        let note = format!(
+            "{title} was emptied or deleted, and the token of before is put back; an operator that has started since makes \
+             another, which brokers do not know. To change it, write another one into the Secret and restart all brokers \
+             together; see \"After a leak\" in docs/operating.md"
+        );
+        context.tell(resource, EventType::Warning, "TokenPutBack", "Heal", note).await;
     }
 }
 
