@@ -194,7 +194,9 @@ proptest! {
             let decoded = Method::decode(&frame.payload);
             // It passes over what follows the last field, and takes a short string for any bytes; we do neither.
             let stricter = matches!(decoded, Err(codec::DecodeError::Trailing(_) | codec::DecodeError::NotText));
-            prop_assert!(stricter || decoded.is_ok(), "{:?} read as {:?}", decoded, class);
+            // It also takes the specification's `U` for a short integer, which is `s` for RabbitMQ and for us.
+            let unknown = decoded == Err(codec::DecodeError::UnknownType(b'U'));
+            prop_assert!(stricter || unknown || decoded.is_ok(), "{:?} read as {:?}", decoded, class);
         }
     }
 }
