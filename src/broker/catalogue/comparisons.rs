@@ -1,6 +1,6 @@
 //! What was found when topics were compared with what there is. A topic can have tens of thousands of bindings, and the catalogue
-//! is locked meanwhile: so it is compared again only after something of it has changed. None of this is saved, and no command
-//! goes by it.
+//! is locked meanwhile: so it is compared again only after something of it has changed. None of this is saved. No command goes
+//! by what was found, only by which topics declare a queue, which follows from the records.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -65,10 +65,15 @@ impl Comparisons {
 
     /// A queue has come or gone, or one of its bindings.
     pub(super) fn forget_those_with(&self, host: &str, queue: &str) {
-        let from = self.declared.range((host.to_owned(), queue.to_owned(), String::new())..);
-        for (_, _, topic) in from.take_while(|(of_host, name, _)| of_host == host && name == queue) {
+        for topic in self.declaring(host, queue) {
             self.forget(host, topic);
         }
+    }
+
+    /// The topics that declare a queue, in the order of their names.
+    pub(super) fn declaring(&self, host: &str, queue: &str) -> impl Iterator<Item = &String> {
+        let from = self.declared.range((host.to_owned(), queue.to_owned(), String::new())..);
+        from.take_while(move |(of_host, name, _)| of_host == host && name == queue).map(|(_, _, topic)| topic)
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -146,11 +146,12 @@ impl Catalogue {
 
     /// Those of a topic's queues that another topic declares, with who does.
     fn other_owners<'a>(&'a self, topic: &'a TopicSpec) -> BTreeMap<&'a String, &'a String> {
-        let own: BTreeSet<&String> = topic.queues.iter().map(|queue| &queue.name).collect();
-        let specs = self.records.topics.values().map(|record| &record.spec);
-        let others = specs.filter(|other| other.virtual_host == topic.virtual_host && other.name != topic.name);
-        let queues = others.flat_map(|other| other.queues.iter().map(move |queue| (&queue.name, &other.owner_name)));
-        queues.filter(|(queue, _)| own.contains(queue)).collect()
+        let host = &topic.virtual_host;
+        let owner_of = |queue: &'a String| {
+            let other = self.comparisons.declaring(host, queue).filter(|other| **other != topic.name).last()?;
+            Some((queue, &self.records.topics.get(&(host.clone(), other.clone()))?.spec.owner_name))
+        };
+        topic.queues.iter().filter_map(|queue| owner_of(&queue.name)).collect()
     }
 
     /// Who declares one of a topic's queues in another topic, where that queue is missing.
@@ -456,6 +457,21 @@ mod tests {
         };
         let (few, many) = (look(10), look(30_000));
         assert!(many < few * 10, "with 10 bindings it took {few:?}, with 30,000 {many:?}");
+    }
+
+    #[test]
+    fn whose_a_queue_is_is_found_as_quickly_among_thousands_of_topics() {
+        let look = |others: u32| {
+            let mut catalogue = formed();
+            for number in 0..others {
+                let other = topic("other", &format!("queue-{number}"), &[]);
+                declare(&mut catalogue, &TopicSpec { name: format!("topic-{number}"), ..other });
+            }
+            let spec = topic("first", "queue-7", &[]);
+            fastest(&mut catalogue, |_, _| {}, |catalogue| assert_eq!(catalogue.other_owners(&spec).len(), 1))
+        };
+        let (few, many) = (look(10), look(5_000));
+        assert!(many < few * 10, "among 10 topics it took {few:?}, among 5,000 {many:?}");
     }
 
     #[test]
