@@ -41,7 +41,9 @@ use crate::{
     backup,
     context::Context,
     error::{ReconcileError, chain},
-    finalizers, message_queue,
+    finalizers,
+    index::Indexed,
+    message_queue,
     metrics::{Metrics, Stores},
     names::{self, CLUSTER_LABEL},
     run::Clients,
@@ -49,7 +51,7 @@ use crate::{
     topic,
     touched::Touched,
     user,
-    waking::{is_of, is_user_of, reads, wake, wake_any},
+    waking::{is_of, is_user_of, reads, wake, wake_any, woken},
     watched::{Resources, Watched, resources, say_unreadable},
 };
 
@@ -148,7 +150,7 @@ type Reflected<K, S> = (Resources<K>, S);
 type Changed<K> = BoxStream<'static, watcher::Result<Watched<K>>>;
 
 /// All of a kind, and those of it whose spec, labels or deletion changed: what a status says starts no reconcile.
-fn reflected<K: Ours>(
+fn reflected<K: Ours + Indexed>(
     client: &Client,
     scope: Option<&str>,
 ) -> Reflected<K, impl Stream<Item = watcher::Result<Watched<K>>> + Send + 'static + use<K>> {
@@ -169,16 +171,16 @@ fn reflect_topics(
 }
 
 /// Keeps what a watch tells. `gone` hears of a resource when that has left the store: a second watch could be ahead of it.
-fn reflect<K: Ours>(
+fn reflect<K: Ours + Indexed>(
     told: impl Stream<Item = watcher::Result<watcher::Event<Watched<K>>>> + Send + 'static,
     mut gone: impl FnMut(Watched<K>) + Send + 'static,
 ) -> Reflected<K, Changed<K>> {
-    let (known, writer, whole) = resources::<K>();
+    let (known, mut writer, whole) = resources::<K>();
     // A list is in the store only once it is whole, and a controller passes over what it does not find there.
     let mut listed: Vec<Watched<K>> = Vec::new();
     let stream = told
-        .reflect(writer)
         .map_ok(move |event| {
+            writer.apply_watcher_event(&event);
             let mut stored = Vec::new();
             match event {
                 watcher::Event::Init => listed.clear(),
@@ -368,10 +370,8 @@ fn successors(
     all: Resources<Topic>,
     context: Arc<Context>,
 ) -> impl Stream<Item = ObjectRef<Watched<Topic>>> + Send + 'static {
-    gone.flat_map(move |gone: Arc<Topic>| {
-        let woken = wake(&all, &context, topic::succeeds(&gone));
-        futures::stream::iter(woken)
-    })
+    gone.flat_map(move |gone| futures::stream::iter(topic::successors(&gone, &all)))
+        .map(move |successor| woken(&Watched::Readable(successor), &context))
 }
 
 async fn users(

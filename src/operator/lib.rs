@@ -16,6 +16,7 @@
 //! | `run.rs`, `controllers.rs` | the process; one controller for each kind, and what starts its reconciles |
 //! | `settings.rs`, `context.rs` | what the process is started with; what every reconcile has at hand |
 //! | `watched.rs` | resources as their watches have them, also those that cannot be read |
+//! | `index.rs` | resources by the names that they mention |
 //! | `waking.rs` | which of them are looked at because something else has changed |
 //! | `cluster_state.rs` | the cluster that they belong to |
 //! | `own_brokers.rs` | which brokers are that cluster's own |
@@ -61,6 +62,7 @@ mod context;
 mod controllers;
 mod error;
 mod finalizers;
+mod index;
 mod lease;
 mod links;
 mod message_queue;

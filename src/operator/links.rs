@@ -34,7 +34,7 @@ use crate::{
     message_queue::dereference::is_ready,
     names::{self, ADMIN_PORT},
     own_brokers::{self, recorded_id},
-    topic,
+    topic::{self, is_neighbour},
     topic_lists::{is_too_long, keep_what_fits, name_in_broker, weight},
     watched::{Resources, Watched},
 };
@@ -222,22 +222,20 @@ impl Links {
     /// A topic was declared, and had these queues before. Others that name one which it has given up are looked at now, and not
     /// after their pause: where it was empty it is gone, until they make it anew.
     pub(crate) async fn hand_over(&self, topic: &CheckedTopic, before: &TopicView) {
-        let had = before.declaration.queues.iter().map(|queue| &queue.name);
-        let given_up: Vec<&String> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != **name)).collect();
-        if given_up.is_empty() {
-            return;
-        }
-        let mut waiting = self.topics_of(&(topic.namespace.clone(), topic.cluster.clone()));
-        waiting.retain(|other| other.spec.queues.iter().any(|queue| given_up.contains(&&queue.name)));
+        let had = before.declaration.queues.iter().map(|queue| queue.name.as_str());
+        let given_up: Vec<&str> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != *name)).collect();
+        let waiting = self.topics.naming(given_up.iter().copied(), |other| {
+            is_neighbour(other, topic) && other.spec.queues.iter().any(|queue| given_up.contains(&&*queue.name))
+        });
         self.have_looked_at(waiting).await;
     }
 
     /// A topic's exchange has come, or come back. Others that name it in their bindings are looked at now, and not after their
     /// pause: their queues get nothing from it until then.
     pub(crate) async fn announce_exchange(&self, topic: &CheckedTopic) {
-        let mut waiting = self.topics_of(&(topic.namespace.clone(), topic.cluster.clone()));
-        waiting.retain(|other| {
-            other.spec.virtual_host == topic.virtual_host
+        let waiting = self.topics.naming([topic.name.as_str()], |other| {
+            is_neighbour(other, topic)
+                && other.spec.virtual_host == topic.virtual_host
                 && other.spec.bindings.iter().any(|binding| binding.source == topic.name)
         });
         self.have_looked_at(waiting).await;

@@ -18,17 +18,19 @@ pub(crate) fn wake_any<K: Resource<DynamicType = ()> + Clone + 'static>(
     context: &Context,
     is_concerned: impl Fn(&Watched<K>) -> bool,
 ) -> Vec<ObjectRef<Watched<K>>> {
-    all.store()
-        .state_filter(is_concerned)
-        .into_iter()
-        .map(|resource| {
-            context.backoff.went_on(&resource.uid().unwrap_or_default());
-            ObjectRef::from_obj(&*resource)
-        })
-        .collect()
+    all.store().state_filter(is_concerned).iter().map(|resource| woken(resource, context)).collect()
 }
 
-/// The same, of those that can be read.
+/// One of them.
+pub(crate) fn woken<K: Resource<DynamicType = ()> + Clone>(
+    resource: &Watched<K>,
+    context: &Context,
+) -> ObjectRef<Watched<K>> {
+    context.backoff.went_on(&resource.uid().unwrap_or_default());
+    ObjectRef::from_obj(resource)
+}
+
+/// Those of them that can be read.
 pub(crate) fn wake<K: Resource<DynamicType = ()> + Clone + 'static>(
     all: &Resources<K>,
     context: &Context,

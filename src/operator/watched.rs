@@ -1,7 +1,10 @@
 //! Resources of ours, as their watches have them. One that this version of the operator cannot read, as a later version wrote
 //! it, is there all the same: it keeps no other from being looked after, is not taken for gone, and says so in its status.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{
+    borrow::Cow,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
 
 use ferrymq_api::{ConditionType, Reason, condition};
 use k8s_openapi::{
@@ -14,7 +17,8 @@ use kube::{
     runtime::{
         controller::Action,
         events::EventType,
-        reflector::{self, ObjectRef, Store, store::Writer},
+        reflector::{self, ObjectRef, Store, store},
+        watcher::Event,
     },
 };
 use serde::{
@@ -24,7 +28,11 @@ use serde::{
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use crate::{context::Context, error::ReconcileError};
+use crate::{
+    context::Context,
+    error::ReconcileError,
+    index::{Index, Indexed},
+};
 
 /// A resource that a watch told of.
 #[derive(Debug, Clone)]
@@ -139,14 +147,44 @@ impl<K: Resource + Clone> Resource for Watched<K> {
 #[derive(Clone)]
 pub(crate) struct Resources<K: Resource<DynamicType = ()> + Clone + 'static> {
     store: Store<Watched<K>>,
+    index: Arc<Mutex<Index<K>>>,
     whole: watch::Receiver<bool>,
+}
+
+/// Where what a watch tells is written.
+pub(crate) struct Writer<K: Resource<DynamicType = ()> + Clone + 'static> {
+    store: store::Writer<Watched<K>>,
+    known: Resources<K>,
+}
+
+impl<K: Resource<DynamicType = ()> + Indexed + Clone + 'static> Writer<K> {
+    pub(crate) fn apply_watcher_event(&mut self, event: &Event<Watched<K>>) {
+        // Held throughout: what was seen in the store is found by its names, too.
+        let mut index = self.known.index();
+        let stored = |told| self.known.store.get(&ObjectRef::from_obj(told)).and_then(|stored| stored.readable());
+        if let Event::Apply(told) | Event::Delete(told) = event
+            && let Some(before) = stored(told)
+        {
+            index.remove(&before);
+        }
+        self.store.apply_watcher_event(event);
+        match event {
+            Event::Apply(told) => told.readable().iter().for_each(|now| index.add(now)),
+            Event::InitDone => {
+                *index = Index::default();
+                self.known.state().iter().for_each(|listed| index.add(listed));
+            }
+            Event::Init | Event::InitApply(_) | Event::Delete(_) => {}
+        }
+    }
 }
 
 /// What a watch knows; where that is written; and where it is said that this is all that there is.
 pub(crate) fn resources<K: Resource<DynamicType = ()> + Clone + 'static>()
--> (Resources<K>, Writer<Watched<K>>, watch::Sender<bool>) {
+-> (Resources<K>, Writer<K>, watch::Sender<bool>) {
     let ((store, writer), (sender, whole)) = (reflector::store(), watch::channel(false));
-    (Resources { store, whole }, writer, sender)
+    let known = Resources { store, index: Arc::default(), whole };
+    (known.clone(), Writer { store: writer, known }, sender)
 }
 
 impl<K: Resource<DynamicType = ()> + Clone + 'static> Resources<K> {
@@ -171,10 +209,29 @@ impl<K: Resource<DynamicType = ()> + Clone + 'static> Resources<K> {
         self.select(|_| true)
     }
 
-    /// Those that can be read and are wanted. The others are only looked at, which counts where there are thousands.
+    /// Those that can be read and are wanted. All others are looked at: what is asked for each of thousands is asked by
+    /// [`Self::naming`].
     pub(crate) fn select(&self, is_wanted: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
         let wanted = self.store.state_filter(|resource| matches!(resource, Watched::Readable(it) if is_wanted(it)));
         wanted.iter().filter_map(|resource| resource.readable()).collect()
+    }
+
+    /// The same, of those that [mention](Indexed::names) any of these names. No other one is looked at.
+    pub(crate) fn naming<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a str>,
+        is_wanted: impl Fn(&K) -> bool,
+    ) -> Vec<Arc<K>>
+    where
+        K: Indexed,
+    {
+        let mut named = self.index().find(names);
+        named.retain(|resource| is_wanted(resource));
+        named
+    }
+
+    fn index(&self) -> MutexGuard<'_, Index<K>> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The uids of those of a namespace that cannot be read: what they are for, and what they own, is not known.

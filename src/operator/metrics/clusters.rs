@@ -139,7 +139,7 @@ const USER: &str = r#"{"metadata": {"name": "alice", "namespace": "shop"}, "spec
 
 fn store<K>(json: &str) -> Resources<K>
 where
-    K: Resource<DynamicType = ()> + Clone + serde::de::DeserializeOwned + 'static,
+    K: Resource<DynamicType = ()> + crate::index::Indexed + Clone + serde::de::DeserializeOwned + 'static,
 {
     let (known, mut writer, _) = resources();
     let whole =

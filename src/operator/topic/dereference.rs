@@ -10,8 +10,10 @@ use crate::{
     cluster_state::{self, ClusterState, Parting},
     context::Context,
     error::ReconcileError,
+    index::name_of,
     links::Link,
     siblings,
+    watched::Resources,
 };
 
 /// What there is of a topic, and around it.
@@ -70,21 +72,20 @@ pub(crate) async fn for_removal(
 
 /// Another topic of the same name in the same cluster, where it goes first.
 fn rival(topic: &CheckedTopic, view: Option<&TopicView>, context: &Context) -> Option<String> {
-    // The name first: it tells nearly all others apart.
-    let namesakes = context.topics.select(|other| name_of(other) == Some(topic.name.as_str()));
+    let namesakes = context.topics.naming([topic.name.as_str()], |other| name_of(other) == Some(topic.name.as_str()));
     let is_in_one_host = |other: &Topic| is_neighbour(other, topic) && other.spec.virtual_host == topic.virtual_host;
     siblings::rival(&namesakes, &topic.uid, view.map(|view| &view.declaration.owner), is_in_one_host)
 }
 
-/// Whether a topic wants the name or a queue of this one.
-pub(crate) fn succeeds(gone: &Topic) -> impl Fn(&Topic) -> bool {
-    let queues: BTreeSet<&String> = gone.spec.queues.iter().map(|queue| &queue.name).collect();
-    move |other: &Topic| {
+/// The topics that want the name or a queue of this one.
+pub(crate) fn successors(gone: &Topic, all: &Resources<Topic>) -> Vec<Arc<Topic>> {
+    let queues: BTreeSet<&str> = gone.spec.queues.iter().map(|queue| queue.name.as_str()).collect();
+    all.naming(queues.iter().copied().chain(name_of(gone)), |other| {
         other.spec.cluster == gone.spec.cluster
             && other.metadata.namespace == gone.metadata.namespace
             && other.spec.virtual_host == gone.spec.virtual_host
-            && (name_of(other) == name_of(gone) || other.spec.queues.iter().any(|queue| queues.contains(&queue.name)))
-    }
+            && (name_of(other) == name_of(gone) || other.spec.queues.iter().any(|queue| queues.contains(&*queue.name)))
+    })
 }
 
 /// The topics that have a queue of this one, and whose resources went without the brokers being told. Not one that awaits its owner
@@ -100,13 +101,9 @@ pub(crate) fn left_behind(topic: &CheckedTopic, context: &Context) -> Vec<Arc<To
         };
         !told.owner.uid.is_empty()
             && !lives(&told.owner.uid, topic, context)
-            && context.topics.select(wants_it).is_empty()
+            && context.topics.naming([told.name.as_str()], wants_it).is_empty()
     });
     others
-}
-
-pub(super) fn name_of(topic: &Topic) -> Option<&str> {
-    topic.spec.name.as_deref().or(topic.metadata.name.as_deref())
 }
 
 /// Whether there is a topic of this uid for the same cluster.
@@ -116,7 +113,8 @@ fn lives(uid: &str, topic: &CheckedTopic, context: &Context) -> bool {
         || context.topics.unreadable(&topic.namespace).iter().any(|unreadable| unreadable == uid)
 }
 
-fn is_neighbour(other: &Topic, topic: &CheckedTopic) -> bool {
+/// Whether another topic is for the same cluster.
+pub(crate) fn is_neighbour(other: &Topic, topic: &CheckedTopic) -> bool {
     other.spec.cluster == topic.cluster && other.metadata.namespace.as_deref() == Some(&topic.namespace)
 }
 

@@ -5,10 +5,7 @@ use std::sync::Arc;
 
 use ferrymq_api::{AdoptionPolicy, Topic};
 
-use crate::{
-    context::Context,
-    topic::dereference::{name_of, succeeds},
-};
+use crate::{context::Context, index::name_of, topic::dereference::successors};
 
 /// The topics that want the name or a queue of one that goes, would adopt it, and do not go themselves.
 pub(super) struct Heirs(Vec<Arc<Topic>>);
@@ -16,13 +13,13 @@ pub(super) struct Heirs(Vec<Arc<Topic>>);
 impl Heirs {
     /// By the watch, which tells of one that was made before it tells of a deletion that came later.
     pub(super) fn of(going: &Topic, context: &Context) -> Self {
-        let wants_some = succeeds(going);
-        Self(context.topics.select(|other| {
-            wants_some(other)
-                && other.metadata.uid != going.metadata.uid
+        let mut heirs = successors(going, &context.topics);
+        heirs.retain(|other| {
+            other.metadata.uid != going.metadata.uid
                 && other.metadata.deletion_timestamp.is_none()
                 && other.spec.adoption == AdoptionPolicy::AdoptIfCompatible
-        }))
+        });
+        Self(heirs)
     }
 
     /// Whether one of them asks for all that the topic has. With any less, something would stay that is nobody's, and be fed for
