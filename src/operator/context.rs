@@ -1,7 +1,7 @@
 //! What every reconcile has at hand.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -76,6 +76,8 @@ pub(crate) struct Context {
     reporter: Reporter,
     /// When the counters of a resource were last written into its status.
     counted: Mutex<HashMap<String, Instant>>,
+    /// When the last events were written that tell no more than a status does.
+    routine: Mutex<VecDeque<Instant>>,
 }
 
 impl Context {
@@ -112,6 +114,7 @@ impl Context {
             overwritten: Backoff::default(),
             passed_over: Backoff::default(),
             counted: Mutex::default(),
+            routine: Mutex::default(),
         };
         (context, looked_at)
     }
@@ -187,5 +190,36 @@ impl Context {
         }
         counted.insert(uid.to_owned(), now);
         true
+    }
+
+    /// Whether an event is written that tells no more than a status does: a hundred in a minute are. Thousands would each cost
+    /// the API server a write, and hide the warnings from whoever lists events.
+    pub(crate) fn routine_event_is_due(&self) -> bool {
+        const WITHIN: Duration = Duration::from_secs(60);
+        const MOST: usize = 100;
+        let mut written = self.routine.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        written.retain(|at| at.elapsed() < WITHIN);
+        let is_due = written.len() < MOST;
+        if is_due {
+            written.push_back(Instant::now());
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::context_with_users;
+
+    #[tokio::test(start_paused = true)]
+    async fn of_thousands_of_routine_events_a_hundred_a_minute_are_written() {
+        let context = context_with_users(Vec::new());
+        let written = || (0..1_000).filter(|_| context.routine_event_is_due()).count();
+        assert_eq!(written(), 100);
+        tokio::time::advance(Duration::from_secs(59)).await;
+        assert_eq!(written(), 0);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(written(), 100);
     }
 }

@@ -45,7 +45,10 @@ pub(crate) async fn carry_out(
                     ("TopicDeclared", format!("cluster {} has topic {} as it is asked for", topic.cluster, topic.name))
                 }
             };
-            context.tell(resource, EventType::Normal, reason, "Declare", note).await;
+            // Of a drift that is mended nothing else tells.
+            if declare.drift.is_some() || context.routine_event_is_due() {
+                context.tell(resource, EventType::Normal, reason, "Declare", note).await;
+            }
             Plan::Settled { view: Arc::new(view), default_mirrors: declare.default_mirrors }
         }
         Err(error) => refused(topic, &error),

@@ -31,7 +31,7 @@ const MOST_BYTES: u64 = 64 << 20;
 /// How long all of them may take from a cold operator, on a machine that does all of it: API server, brokers and operator.
 const FROM_COLD: Duration = Duration::from_secs(120);
 
-/// Or so many times as long as the API server took to store them, where that is more. Most of the time is its own, for three
+/// Or so many times as long as the API server took to store them, where that is more. Most of the time is its own, for two
 /// writes a topic, and it is twice as slow on some machines as on others.
 const TIMES_STORING: u32 = 10;
 
