@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-const PUBLISH: (u16, u16) = (60, 40);
+pub(crate) const PUBLISH: (u16, u16) = (60, 40);
 /// After so many methods other tasks have the thread. A few bytes can cost a look at each channel of the connection, and the
 /// runtime counts only reads and writes: it would let megabytes of these through at a time.
 const METHODS_IN_A_ROW: u32 = 128;

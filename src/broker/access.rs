@@ -79,8 +79,8 @@ impl Access {
         self.check(node, permission, Kind::Exchange, name.as_str())
     }
 
-    /// Refuses a publish that the user may not make. The version is the catalogue's, as it was when the message was routed:
-    /// while that stays, an exchange is looked up once.
+    /// Refuses a publish that the user may not make. The version is the catalogue's, as it was when the message began or
+    /// was routed: while that stays, an exchange is looked up once.
     pub(crate) fn to_publish(&self, node: &Inner, version: u64, exchange: &ExchangeName) -> Result<(), Refusal> {
         {
             let known = self.known();

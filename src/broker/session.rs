@@ -483,6 +483,11 @@ impl SessionPort for Session {
         }
     }
 
+    fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
+        let users = self.node.catalogue(|catalogue| catalogue.users_version())?;
+        self.access.to_publish(&self.node, users, exchange)
+    }
+
     async fn publish(&self, message: Message, partition: Option<u32>, tag: Option<Tag>) -> Result<Published, Refusal> {
         let room = u32::try_from(message.size() + OVERHEAD).unwrap_or(u32::MAX).min(ROOM);
         let permit = self.publisher.room.acquire_many(room).await;

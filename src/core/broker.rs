@@ -143,6 +143,14 @@ pub trait Session: Send + Sync + 'static {
     /// Removes a binding; no error where it is not there.
     fn unbind(&self, binding: BindingDeclaration) -> impl Future<Output = Result<(), Refusal>> + Send;
 
+    /// Refuses where the user may not publish to an exchange now: for a front end to ask before it keeps a message that is not
+    /// whole. [`Session::publish`] checks by itself.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Forbidden`] without the right to write.
+    fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal>;
+
     /// Routes a message and hands it to its queues. Waits while too much is in flight, or an alarm is on: this is how a
     /// publisher is slowed down. Messages of one session reach a queue in the order of these calls.
     ///

@@ -182,6 +182,11 @@ impl FakeBroker {
         }
     }
 
+    /// From now on nobody has the right to write.
+    pub fn forbid_publishes(&self) {
+        self.shared.state().forbids_publishes = true;
+    }
+
     /// Makes every publish to this queue be rejected, as where its mirrors are gone.
     pub fn reject_at(&self, queue: &QueueName) {
         self.shared.state().rejecting.insert(queue.clone());

@@ -97,6 +97,13 @@ impl Session for FakeSession {
         self.shared.state().unbind(self.number, &binding)
     }
 
+    fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
+        if self.shared.state().forbids_publishes {
+            return Err(Refusal::Forbidden { reason: format!("write access to exchange '{exchange}' refused") });
+        }
+        Ok(())
+    }
+
     async fn publish(&self, message: Message, _: Option<u32>, tag: Option<Tag>) -> Result<Published, Refusal> {
         if *self.shared.publishes_held.borrow() {
             let _waiting = Waiting::new(&self.shared);
@@ -104,6 +111,7 @@ impl Session for FakeSession {
             // The sender lives as long as this.
             let _ = held.wait_for(|held| !held).await;
         }
+        self.may_publish(&message.exchange)?;
         let routed = self.shared.state().publish(self.number, &message, tag)?;
         Ok(if routed { Published::Routed } else { Published::Unroutable(message) })
     }

@@ -68,6 +68,7 @@ pub(crate) struct State {
     /// Deliveries that are kept on their way, where they are.
     pub(crate) held_deliveries: Option<Vec<(SessionNumber, Event)>>,
     pub(crate) rejecting: HashSet<QueueName>,
+    pub(crate) forbids_publishes: bool,
     pub(crate) changes: watch::Sender<()>,
 }
 
@@ -107,6 +108,7 @@ impl State {
             held_confirms: None,
             held_deliveries: None,
             rejecting: HashSet::new(),
+            forbids_publishes: false,
             changes: watch::Sender::new(()),
         }
     }

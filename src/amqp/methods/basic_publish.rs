@@ -1,7 +1,7 @@
 //! `basic.publish`: section 1.8.3.7. A method, a content header, and as many bodies as it takes.
 
 use bytes::Bytes;
-use ferrymq_core::{Confirmation, Message, Published, Refusal, Session, Tag};
+use ferrymq_core::{Confirmation, ExchangeName, Message, Published, Refusal, Session, Tag};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
@@ -9,8 +9,10 @@ use crate::{
     channel::{Incoming, IncomingContent},
     codec::{BasicPublish, BasicReturn, ContentHeader},
     convert,
+    dispatch::PUBLISH,
     fault::{Code, Exception, Stop},
     link::Link,
+    methods::channel_class,
     wire::kept,
 };
 
@@ -74,10 +76,25 @@ pub(crate) async fn keep_properties<S: Session, T: AsyncRead + AsyncWrite + Unpi
     if bytes <= FREE_PROPERTIES && link.channels.leave_uncounted(number) {
         return Ok(());
     }
-    if let Some(content) = link.channels.content(number) {
-        content.kept += bytes;
+    let incoming = link.channels.get(number).and_then(|channel| channel.incoming.as_mut());
+    let Some(Incoming { publish, content: Some(content) }) = incoming else { return Ok(()) };
+    if let Err(exception) = may_gather(link.session, publish) {
+        let exception = exception.at(PUBLISH);
+        if !exception.ends_channel_only() {
+            return Err(exception.into());
+        }
+        // Closed here, as no frame of that channel is being handled. In a box: each connection would have room for it.
+        return Box::pin(channel_class::close_with(link, number, exception)).await;
     }
+    content.kept += bytes;
     gather(link, bytes).await
+}
+
+/// Refuses who may not write, before its message takes of the budget. Most messages never do, and are checked only as they are
+/// published.
+fn may_gather(session: &impl Session, publish: &BasicPublish) -> Result<(), Exception> {
+    let exchange = ExchangeName::new(publish.exchange.clone())?;
+    session.may_publish(&exchange).map_err(Exception::from)
 }
 
 /// Takes memory for more of what is not whole yet. Too much of that cannot be held back: only more of it would end the wait.
@@ -120,6 +137,9 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if piece.len() == content.body.size() {
         // The body of most messages: one frame, kept as it was read.
         return publish_message(link, number, publish, content.properties, (piece, content.kept)).await;
+    }
+    if content.body.came() == 0 {
+        may_gather(link.session, &publish).inspect_err(|_| link.incoming.give_back(content.gathered()))?;
     }
     let least = if content.body.has_room() { 0 } else { content.body.size().min(LEAST_ROOM) };
     let bytes = piece.len().max(least);

@@ -76,7 +76,7 @@ async fn messages_are_gathered_in_one_budget_and_beyond_it_one_after_the_other()
 }
 
 /// Properties with one header, which is as long.
-fn properties(bytes: u32) -> BytesMut {
+pub(crate) fn properties(bytes: u32) -> BytesMut {
     const HEADERS: u16 = 1 << 13;
     let mut out = BytesMut::new();
     out.put_u16(HEADERS);

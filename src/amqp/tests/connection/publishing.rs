@@ -1,15 +1,20 @@
 //! Messages on their way in.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use ferrymq_amqp::{
     Counts, Settings,
     codec::{self, BasicGet, BasicPublish, ChannelClose, Method, QueueDeclare},
 };
+use ferrymq_core::Memory;
 use ferrymq_testkit::FakeBroker;
+use tokio::time::timeout;
 
-use crate::client::{Client, closed};
+use crate::{
+    client::{Client, closed},
+    memory,
+};
 
 async fn got(client: &mut Client, queue: &str) -> Vec<u8> {
     let get = BasicGet { queue: queue.to_owned().into(), no_ack: true, ..Default::default() };
@@ -188,5 +193,29 @@ async fn frames_out_of_turn_close_the_connection() {
         let mut client = Client::with_channel(&FakeBroker::new()).await;
         client.bytes(&bytes).await;
         assert_eq!(client.connection_closed().await, closed(505, &format!("UNEXPECTED_FRAME - {sentence}")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_may_not_write_gets_no_memory_for_a_message_that_is_not_whole() {
+    let (broker, budget) = (FakeBroker::new(), Memory::new(1 << 20));
+    broker.forbid_publishes();
+    let mut client = memory::connected(&broker, &budget).await;
+    // A part of a body, and large properties without any.
+    for (channel, properties, came) in [(2, BytesMut::new(), 1), (3, memory::properties(5000), 0)] {
+        client.open(channel).await;
+        let mut out = BytesMut::new();
+        codec::put_method(&mut out, channel, &BasicPublish::default().into());
+        codec::put_content_header(&mut out, channel, 2, &properties);
+        (0..came).for_each(|_| codec::put_body(&mut out, channel, b"m"));
+        client.bytes(&out).await;
+        let (code, _) = timeout(Duration::from_secs(1), client.channel_closed(channel)).await.unwrap();
+        assert_eq!(code, 403);
+        // What follows is passed over, and the connection goes on.
+        out.clear();
+        codec::put_body(&mut out, channel, b"m");
+        client.bytes(&out).await;
+        client.sync(1).await;
+        assert_eq!(budget.taken(), 0);
     }
 }

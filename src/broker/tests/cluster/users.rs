@@ -91,6 +91,8 @@ async fn a_user_does_what_it_may_and_nothing_else() {
         refused(session.subscribe(reading("invoices", 1, None)).await, &on("read", "queue", "invoices"));
         let published = session.publish(message("orders.eu", "m"), None, None).await;
         refused(published, &on("write", "exchange", "amq.default"));
+        refused(session.may_publish(&exchange("amq.topic")), &on("write", "exchange", "amq.topic"));
+        owner.session.may_publish(&exchange("amq.topic")).unwrap();
         let binding = BindingDeclaration {
             source: exchange("amq.topic"),
             queue: named("orders.eu"),
