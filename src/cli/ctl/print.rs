@@ -118,8 +118,10 @@ pub(super) fn topics(topics: &[TopicView]) -> String {
 pub(super) fn users(users: &[UserView]) -> String {
     let mut table = Table::new(["USER", "OWNER", "VHOST", "CONFIGURE", "WRITE", "READ"]);
     for user in users {
+        // Blanks at its ends would not be seen in a column.
+        let name = if user.name.trim() == user.name { user.name.clone() } else { format!("{:?}", user.name) };
         let Some(declared) = &user.declared else {
-            table.row([&user.name, "the cluster", "every one", ".*", ".*", ".*"].map(str::to_owned));
+            table.row([name.as_str(), "the cluster", "every one", ".*", ".*", ".*"].map(str::to_owned));
             continue;
         };
         let owner = match &declared.owner {
@@ -129,12 +131,12 @@ pub(super) fn users(users: &[UserView]) -> String {
         };
         if declared.permissions.is_empty() {
             let none = String::new;
-            table.row([user.name.clone(), owner, "none".to_owned(), none(), none(), none()]);
+            table.row([name, owner, "none".to_owned(), none(), none(), none()]);
             continue;
         }
         for permission in &declared.permissions {
             table.row([
-                user.name.clone(),
+                name.clone(),
                 owner.clone(),
                 permission.virtual_host.clone(),
                 permission.configure.clone(),
@@ -159,6 +161,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn blanks_at_the_end_of_a_name_are_seen() {
+        let table = users(&["shop", "shop "].map(|name| UserView { name: name.to_owned(), declared: None }));
+        let names: Vec<&str> = table.lines().filter_map(|line| line.split("  ").next()).collect();
+        assert_eq!(names, ["USER", "shop", "\"shop \""]);
+    }
 
     #[test]
     fn a_queue_without_a_leader_is_not_shown_as_empty() {
