@@ -139,7 +139,7 @@ words! {
         ClusterNotReady: "The cluster does not answer yet, or has no leader.",
         ClusterGoing: "The cluster is being deleted.",
         MirrorsWouldNotFit: "More mirrors are asked for than the cluster has brokers.",
-        TopicConflict: "Another Topic has that name already, or one of its queues.",
+        TopicConflict: "Another Topic has that name already, or one of its queues, or cannot take one that an edit gives up.",
         Incompatible: "The broker has something of that name that is not what the spec asks for.",
         Drifted: "Somebody changed the topic by a protocol; it is being mended.",
         UserConflict: "Another User, or the cluster itself, has a user of that name already.",

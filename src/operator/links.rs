@@ -194,6 +194,11 @@ impl Links {
         }
     }
 
+    /// What the brokers were last heard to have of a topic.
+    pub(crate) fn view_of(self: &Arc<Self>, topic: &CheckedTopic) -> Option<Arc<TopicView>> {
+        self.followed(topic).known().topics.get(&key_of(topic)).cloned()
+    }
+
     /// What the brokers have of the other topics that declare a queue of this one.
     pub(crate) fn sharing_queues(self: &Arc<Self>, topic: &CheckedTopic) -> Vec<Arc<TopicView>> {
         let wanted: BTreeSet<&String> = topic.queues.iter().map(|queue| &queue.name).collect();

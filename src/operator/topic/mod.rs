@@ -4,6 +4,7 @@ mod apply;
 mod dereference;
 mod farewell;
 mod heirs;
+mod moves;
 mod namespaces;
 mod plan;
 mod status;
@@ -63,6 +64,7 @@ async fn step(resource: &Topic, context: &Context) -> Result<Step, ReconcileErro
     if !is_held && plan.needs_finalizer(&topic, &observed) {
         return hold(resource, context).await;
     }
+    let plan = moves::checked(plan, &topic, &observed, context);
     let outcome = apply::carry_out(resource, &topic, &observed, plan, context).await;
     let settled = status::publish(resource, Some(&topic), &outcome, context).await?;
     Ok(if settled { Step::Done(Action::requeue(SLOW)) } else { Step::Waits })

@@ -23,7 +23,7 @@ pub(crate) enum Plan {
     ClusterNotReady(String),
     /// More mirrors are asked for than there are brokers.
     MirrorsWouldNotFit(String),
-    /// Another resource has the name.
+    /// Another resource has the name or a queue, or cannot take a queue that this one is to give up.
     Conflict(String),
     /// The broker has something of that name that is not what is asked for.
     Incompatible(String),

@@ -1,0 +1,219 @@
+//! Queues that an edit moves to another `Topic`. One that is given up is unbound, and misses what is published until the other
+//! one is declared: so all of the edit is refused for as long as that is known to be.
+//!
+//! Every such wait leads back to a spec that a person has to mend. Topics that only wait for each other are not held up here.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use ferrymq_admin_api::TopicView;
+use ferrymq_api::{AdoptionPolicy, CheckedTopic, Topic};
+
+use crate::{
+    context::Context,
+    index::name_of,
+    topic::{
+        dereference::{Observed, is_neighbour},
+        plan::Plan,
+    },
+};
+
+/// The most topics that are asked whether their edits wait, and whether they lack a queue; those beyond count as if they did not.
+const MOST_ASKED: usize = 64;
+
+/// The plan, or a conflict in its place where it would give up a queue that has to be kept.
+pub(super) fn checked(plan: Plan, topic: &CheckedTopic, observed: &Observed, context: &Context) -> Plan {
+    let view = observed.link.as_ref().and_then(|link| link.view.as_deref());
+    let (Plan::Declare(_), Some(view)) = (&plan, view) else { return plan };
+    let mut edits = Edits { context, waiting: BTreeMap::from([(topic.uid.clone(), false)]), searches: 0 };
+    edits.kept_queue(topic, view).map_or(plan, Plan::Conflict)
+}
+
+/// The edits that one depends on.
+struct Edits<'a> {
+    context: &'a Context,
+    /// Whether each waits, by the uid of its topic. Not while that is being found out: none waits for itself.
+    waiting: BTreeMap<String, bool>,
+    /// How often one was asked whether it lacks a queue: that goes through all topics of the cluster.
+    searches: usize,
+}
+
+impl Edits<'_> {
+    /// Why a topic has to keep a queue that it names no more.
+    fn kept_queue(&mut self, topic: &CheckedTopic, view: &TopicView) -> Option<String> {
+        if !may_own(topic, view) {
+            return None;
+        }
+        // One without keys is unbound already, by an attempt that was interrupted.
+        let bound = view.declaration.queues.iter().filter(|had| !had.routing_keys.is_empty());
+        let mut left_out: Vec<&str> = bound.map(|had| had.name.as_str()).collect();
+        left_out.retain(|name| !names(topic, name) && view.queues.iter().any(|there| there.name == *name));
+        let wanting = self.context.topics.naming(left_out.iter().copied(), |other| {
+            other.spec.queues.iter().any(|wanted| left_out.contains(&wanted.name.as_str()))
+        });
+        let takers = neighbours(topic, &wanting);
+        let takers: Vec<_> = takers.iter().map(|taker| (taker, self.refusal(taker))).collect();
+        left_out.iter().find_map(|queue| {
+            let its_takers = takers.iter().filter(|(taker, _)| names(taker, queue));
+            let refused: Option<Vec<_>> =
+                its_takers.map(|(taker, cause)| Some((taker.full_name(), cause.as_ref()?))).collect();
+            let (taker, cause) = refused?.into_iter().next()?;
+            Some(format!(
+                "queue '{queue}' cannot be given up, as Topic {taker} names it and could not take it: {cause}. Until then \
+                 nothing of this edit is declared, and the topic serves as it was before the edit"
+            ))
+        })
+    }
+
+    /// Why a topic would not get a queue that is given up now. Also one that is empty may stay, and have to be adopted: a client
+    /// may have bound it, or a message may come before it is deleted.
+    fn refusal(&mut self, taker: &CheckedTopic) -> Option<String> {
+        self.searches += 1;
+        let sharing = if self.searches <= MOST_ASKED { self.context.links.sharing_queues(taker) } else { Vec::new() };
+        if let Some(cause) = sharing.iter().find_map(|view| self.lacked_queue(taker, view)) {
+            return Some(cause);
+        }
+        if taker.adoption == AdoptionPolicy::Refuse {
+            return Some("its adoption is Refuse; set that to AdoptIfCompatible once".to_owned());
+        }
+        let view = self.context.links.view_of(taker)?;
+        self.waits(taker, &view).then(|| "its own edit waits; do as its status says".to_owned())
+    }
+
+    /// Why a topic would not get a queue that it names from this other one. Not just because that has yet to give it up: two that
+    /// each give one to the same topic would wait for each other.
+    fn lacked_queue(&mut self, taker: &CheckedTopic, view: &TopicView) -> Option<String> {
+        let told = &view.declaration;
+        let name = told.name.as_str();
+        let namesakes = neighbours(taker, &self.context.topics.naming([name], |other| name_of(other) == Some(name)));
+        let wanted = || told.queues.iter().map(|queue| queue.name.as_str()).filter(|queue| names(taker, queue));
+        namesakes.iter().filter(|other| may_own(other, view)).find_map(|owner| {
+            let other = owner.full_name();
+            if let Some(queue) = wanted().find(|queue| names(owner, queue)) {
+                return Some(format!(
+                    "it also names '{queue}', which Topic {other} keeps; take that out of one of the two"
+                ));
+            }
+            let queue = wanted().next()?;
+            let cause =
+                format!("it also names '{queue}' of Topic {other}, whose edit waits; do as that one's status says");
+            self.waits(owner, view).then_some(cause)
+        })
+    }
+
+    /// Whether the edit of a topic is refused for a queue that it has to keep: it takes and gives up no other one then.
+    fn waits(&mut self, topic: &CheckedTopic, view: &TopicView) -> bool {
+        if let Some(waits) = self.waiting.get(&topic.uid) {
+            return *waits;
+        }
+        if self.waiting.len() >= MOST_ASKED {
+            return false;
+        }
+        self.waiting.insert(topic.uid.clone(), false);
+        let waits = self.kept_queue(topic, view).is_some();
+        self.waiting.insert(topic.uid.clone(), waits);
+        waits
+    }
+}
+
+/// One that awaits its owner, as after a restore, goes to a resource of its name.
+fn may_own(topic: &CheckedTopic, view: &TopicView) -> bool {
+    let owner = &view.declaration.owner.uid;
+    owner.is_empty() || *owner == topic.uid
+}
+
+/// Those of these that have other names in a topic's virtual host, are valid and do not go, in an order that stays.
+fn neighbours(topic: &CheckedTopic, among: &[Arc<Topic>]) -> Vec<CheckedTopic> {
+    let found = among.iter().filter(|other| {
+        is_neighbour(other, topic)
+            && other.spec.virtual_host == topic.virtual_host
+            && other.metadata.deletion_timestamp.is_none()
+    });
+    let checked = found.filter_map(|other| CheckedTopic::check(other).ok());
+    let mut others: Vec<CheckedTopic> = checked.filter(|other| other.name != topic.name).collect();
+    others.sort_by(|one, other| one.resource.cmp(&other.resource));
+    others
+}
+
+fn names(topic: &CheckedTopic, queue: &str) -> bool {
+    topic.queues.iter().any(|named| named.name == queue)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        fixture::{context_with_topics, formed, topic_resource, topic_view},
+        links::Link,
+        topic::plan::next,
+    };
+
+    /// A topic's name, the queues that the brokers have of it, and those that it names. One called `refusing` adopts nothing.
+    type Edit<'a> = (&'a str, &'a str, &'a str);
+
+    fn resource(name: &str, queues: &str) -> Topic {
+        let queues: Vec<String> = queues.split_whitespace().map(|queue| format!("{{name: {queue}}}")).collect();
+        let adoption = if name == "refusing" { "Refuse" } else { "AdoptIfCompatible" };
+        let mut resource =
+            topic_resource(&format!("{{cluster: orders, adoption: {adoption}, queues: [{}]}}", queues.join(", ")));
+        (resource.metadata.name, resource.metadata.uid) = (Some(name.to_owned()), Some(name.to_owned()));
+        resource
+    }
+
+    /// Asserts what becomes of an edit that takes `moved` out of a topic, among these others: also after a restore.
+    fn assert_edit(queues: &str, others: &[Edit<'_>], refused_for: Option<&str>) {
+        let all = [&[("giver", "moved", queues)], others].concat();
+        let check = |name: &str, queues: &str| CheckedTopic::check(&resource(name, queues)).unwrap();
+        for is_restored in [false, true] {
+            let (context, _looked_at) =
+                context_with_topics(all.iter().map(|(name, _, named)| resource(name, named)).collect());
+            for &(name, had, _) in &all {
+                let before = check(name, had);
+                let mut view = topic_view(&before);
+                if is_restored {
+                    view.declaration.owner.uid.clear();
+                }
+                context.links.learn(&before, Some(view));
+            }
+            let giver = check("giver", queues);
+            let link = Some(Link { view: context.links.view_of(&giver), ..Link::to_nobody(None) });
+            let observed = Observed { cluster: formed(), link, ..Observed::default() };
+            match (checked(next(&giver, &observed), &giver, &observed, &context), refused_for) {
+                (Plan::Conflict(why), Some(cause)) => assert!(why.contains(cause), "{why}"),
+                (Plan::Declare(_), None) => {}
+                (plan, _) => panic!("{others:?}: {plan:?}"),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn nothing_of_an_edit_is_declared_while_the_topic_that_a_queue_moves_to_would_be_refused() {
+        assert_edit("new", &[("refusing", "", "moved")], Some("shop/refusing"));
+        assert_edit("new", &[("taker", "", "moved x"), ("third", "x", "x")], Some("shop/third keeps"));
+        assert_edit("new", &[("refusing", "", "x")], None);
+        assert_edit("new", &[("refusing", "", "moved"), ("taker", "", "moved")], None);
+    }
+
+    #[tokio::test]
+    async fn a_queue_is_kept_for_a_topic_that_waits_behind_a_refused_edit() {
+        let refusing = ("refusing", "", "x");
+        assert_edit("", &[("taker", "x", "moved"), refusing], Some("its own edit waits"));
+        assert_edit("", &[("taker", "", "moved z"), ("third", "x z", ""), refusing], Some("whose edit waits"));
+    }
+
+    #[tokio::test]
+    async fn only_so_many_topics_are_asked_whether_they_lack_a_queue() {
+        let many: Vec<String> = (0..=MOST_ASKED).map(|number| format!("taker-{number}")).collect();
+        let mut others = vec![("third", "x", "x")];
+        others.extend(many.iter().map(|name| (name.as_str(), "", "moved x")));
+        assert_edit("", &others, None);
+        others.pop();
+        assert_edit("", &others, Some("shop/third keeps"));
+    }
+
+    #[tokio::test]
+    async fn a_chain_a_swap_and_two_givers_for_one_taker_are_not_held_up() {
+        assert_edit("", &[("taker", "x", "moved"), ("third", "", "x")], None);
+        assert_edit("x", &[("taker", "x", "moved")], None);
+        assert_edit("", &[("taker", "", "moved x"), ("third", "x", "")], None);
+    }
+}
