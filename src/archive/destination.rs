@@ -182,7 +182,8 @@ impl Destination {
     /// shows is durable.
     async fn make_durable(&self, action: &str, name: &str) -> Result<(), DestinationError> {
         let Some(directory) = self.directory.clone() else { return Ok(()) };
-        let sync = self.turns.call(directory.sync(self.path(action, name)?));
+        let path = self.path(action, name)?;
+        let sync = self.turns.call(path.clone(), directory.sync(path));
         self.within(action, sync).await?.map_err(|error| self.error(action.to_owned(), &error))
     }
 
@@ -199,7 +200,7 @@ impl Destination {
             let reason = format!("it has {size} bytes, and the most is {MOST_OBJECT_BYTES}");
             return Err(self.trouble(action, reason, Trouble::TooLarge));
         }
-        let read = self.turns.call(found.bytes());
+        let read = self.turns.call(found.meta.location.clone(), found.bytes());
         self.within_limit(self.time_for(size), &action, read).await?.map_err(|error| self.error(action, &error))
     }
 
@@ -208,7 +209,7 @@ impl Destination {
         let action = format!("delete {name}");
         let path = self.path(&action, name)?;
         let (store, directory) = (self.store.clone(), self.directory.clone());
-        let delete = self.turns.call(async move {
+        let delete = self.turns.call(path.clone(), async move {
             match directory {
                 Some(directory) => directory.delete(path).await,
                 None => store.delete(&path).await,
@@ -224,7 +225,8 @@ impl Destination {
     pub(crate) async fn delete_folder(&self, folder: &str) -> Result<(), DestinationError> {
         let Some(directory) = self.directory.clone() else { return Ok(()) };
         let action = format!("delete {folder}");
-        let delete = self.turns.call(directory.delete_folder(self.path(&action, folder)?));
+        let path = self.path(&action, folder)?;
+        let delete = self.turns.call(path.clone(), directory.delete_folder(path));
         self.within(&action, delete).await?.map_err(|error| self.error(action, &error))
     }
 
@@ -257,7 +259,7 @@ impl Destination {
         let action = format!("list {folder}");
         let path = self.path(&action, folder)?;
         let (store, directory, listed) = (self.store.clone(), self.directory.clone(), path.clone());
-        let list = self.turns.call(async move {
+        let list = self.turns.call(path.clone(), async move {
             match directory {
                 Some(directory) => directory.folders(path).await,
                 None => Ok(store.list_with_delimiter(Some(&path)).await?.common_prefixes),
@@ -288,8 +290,8 @@ impl Destination {
         name: Path,
         call: impl Future<Output = object_store::Result<T>> + Send + 'static,
     ) -> BoxFuture<'static, object_store::Result<T>> {
-        let Some(directory) = self.directory.clone() else { return self.turns.call(call) };
-        self.turns.call(async move {
+        let Some(directory) = self.directory.clone() else { return self.turns.call(name, call) };
+        self.turns.call(name.clone(), async move {
             directory.check(name).await?;
             call.await
         })
@@ -299,7 +301,7 @@ impl Destination {
     fn objects(&self, folder: Path, after: Option<Path>) -> Objects {
         let listed = folder.clone();
         let all = match (self.directory.clone(), after) {
-            (Some(directory), after) => self.turns.list(directory.list(folder, after)),
+            (Some(directory), after) => self.turns.list(folder.clone(), directory.list(folder, after)),
             (None, Some(after)) => self.store.list_with_offset(Some(&folder), &after),
             (None, None) => self.store.list(Some(&folder)),
         };
@@ -457,13 +459,14 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(THREADS).build();
         let runtime = runtime.unwrap();
         let has_a_thread = runtime.block_on(async {
-            for _ in 0..2 * THREADS {
+            for number in 0..2 * THREADS {
                 // Anew, as after each failure.
                 let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
                 // Past the check, which would refuse it.
                 let store = destination.store.clone();
                 let read = async move { store.get(&Path::from("hangs")).await.map(drop) };
-                assert!(destination.turns.call(read).now_or_never().is_none());
+                // Each counts as a call to another name, so that all turns are open to them.
+                assert!(destination.turns.call(Path::from(number.to_string()), read).now_or_never().is_none());
                 yield_now().await;
             }
             timeout(Duration::from_secs(5), spawn_blocking(|| ())).await.is_ok()
