@@ -27,7 +27,7 @@ use crate::{
     metrics::Stores,
     settings::Settings,
     topic::Namespaces,
-    user::{NextLooks, UserLinks},
+    user::{Holders, NextLooks, UserLinks},
     watched::Resources,
 };
 
@@ -60,6 +60,7 @@ pub(crate) struct Context {
     pub(crate) users: Resources<User>,
     pub(crate) user_links: UserLinks,
     pub(crate) orphans: NextLooks,
+    pub(crate) holders: Holders,
     /// All backups, as the watch knows them.
     pub(crate) backups: Resources<Backup>,
     /// Backups that wait to be verified.
@@ -100,6 +101,7 @@ impl Context {
             connections: Connections::default(),
             user_links: UserLinks::new(client.clone()),
             orphans: NextLooks::default(),
+            holders: Holders::default(),
             namespaces: Namespaces::default(),
             remembered: Remembered::default(),
             client,

@@ -17,7 +17,7 @@ use crate::{
     names::{self, USER_PASSWORD_LABEL},
     own_brokers::recorded_id,
     siblings,
-    user::links::UserLink,
+    user::{holders::wants, links::UserLink},
 };
 
 /// The most bytes of a password.
@@ -193,11 +193,13 @@ fn text(secret: &Secret, key: &str) -> Result<String, String> {
 
 /// Another user of the same name in the same cluster, where it goes first.
 fn rival(user: &CheckedUser, view: Option<&UserView>, context: &Context) -> Option<String> {
-    let all = context.users.select(|other| is_neighbour(other, user));
-    let owner = view.and_then(|view| view.declared.as_ref()?.owner.as_ref());
-    siblings::rival(&all, &user.uid, owner, |other| {
-        other.spec.name.clone().unwrap_or_else(|| other.name_any()) == user.name
-    })
+    let wanting = context.users.select(|other| is_neighbour(other, user) && wants(other, &user.name));
+    let told = view.and_then(|view| view.declared.as_ref()?.owner.as_ref());
+    if let Some(owner) = told {
+        context.holders.note(&wanting, owner, &context.users);
+    }
+    let last = context.holders.last(&wanting).filter(|_| view.is_none());
+    siblings::rival(&wanting, &user.uid, told.or(last.as_ref()), |_| true)
 }
 
 /// The uids of all users of the cluster.
@@ -264,9 +266,14 @@ mod tests {
         let context = context_with_users(vec![user_resource(spec), waited, stranger]);
         let owner = Some(Owner { name: "shop/billing".to_owned(), uid: "before".to_owned() });
         let declared = UserDeclared { owner, password_version: "1".to_owned(), permissions: Vec::new() };
-        let view = UserView { name: "billing".to_owned(), declared: Some(declared) };
-        assert_eq!(rival(&user(spec), Some(&view), &context), None);
+        let mut view = UserView { name: "billing".to_owned(), declared: Some(declared) };
         assert_eq!(rival(&user(spec), None, &context).as_deref(), Some("shop/waited"));
+        assert_eq!(rival(&user(spec), Some(&view), &context), None);
+        assert_eq!(rival(&user(spec), None, &context), None, "the user was removed, or no broker answers");
+        view.declared.as_mut().unwrap().owner = Some(Owner { name: "shop/waited".to_owned(), uid: "a".to_owned() });
+        for seen in [Some(&view), None] {
+            assert_eq!(rival(&user(spec), seen, &context).as_deref(), Some("shop/waited"), "it has changed hands");
+        }
     }
 
     #[test]

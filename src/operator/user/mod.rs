@@ -3,6 +3,7 @@
 mod apply;
 mod binding;
 mod dereference;
+mod holders;
 mod links;
 mod orphans;
 mod plan;
@@ -10,6 +11,7 @@ mod status;
 mod unreadable;
 mod withheld;
 
+pub(crate) use holders::Holders;
 pub(crate) use links::UserLinks;
 pub(crate) use orphans::{NextLooks, remove_orphans};
 pub(crate) use unreadable::reconcile_watched;

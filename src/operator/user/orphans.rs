@@ -13,7 +13,7 @@ use ferrymq_api::{MessageQueue, User};
 use kube::ResourceExt;
 use tokio::time::{Instant, timeout};
 
-use crate::{context::Context, error::chain};
+use crate::{context::Context, error::chain, user::holders::wants};
 
 /// How long the watch may take to tell of all users.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -72,6 +72,11 @@ pub(crate) async fn remove_orphans(
     living.retain(|user| user.spec.cluster == cluster && user.namespace().as_deref() == Some(namespace.as_str()));
     let unreadable = context.users.unreadable(&namespace);
     for removal in &orphans(&known, &living, &unreadable) {
+        let view = known.iter().find(|view| view.name == removal.name);
+        if let Some(owner) = view.and_then(|view| view.declared.as_ref()?.owner.as_ref()) {
+            let wanting: Vec<_> = living.iter().filter(|user| wants(user, &removal.name)).cloned().collect();
+            context.holders.note(&wanting, owner, &context.users);
+        }
         client.remove_user(removal).await.map_err(|error| chain(&error))?;
         tracing::info!(%cluster, user = %removal.name, "removed, as its resource is gone, and told no broker");
     }
@@ -178,6 +183,25 @@ mod tests {
             let removal = UserRemoval { name: "billing".to_owned(), owner_uid: owner.to_owned(), delete: true };
             assert_eq!(*told.lock().unwrap(), Vec::from_iter(is_removed.then_some(removal)), "{owner}");
         }
+    }
+
+    #[tokio::test]
+    async fn whose_a_user_was_is_known_after_it_is_removed() {
+        let broker: InMemory = Arc::new(|call: InMemoryCall| -> InMemoryAnswer {
+            if call.method == http::Method::DELETE {
+                return Box::pin(std::future::ready(Some((http::StatusCode::NO_CONTENT, Bytes::new()))));
+            }
+            let list = UserList { users: vec![known("billing", Some("uid-before"))], more: false };
+            let body = Bytes::from(serde_json::to_vec(&list).unwrap());
+            Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
+        });
+        let client = UserLink::to_nobody().client.answered_by(broker);
+        let mut waited = user_resource("{cluster: orders, name: billing}");
+        (waited.metadata.name, waited.metadata.uid) = (Some("waited".to_owned()), Some("a".to_owned()));
+        let context = context_with_users(vec![waited, user_resource("{cluster: orders}")]);
+        remove_orphans(&resource("{storage: {size: 1Gi}}"), &client, "p", &context).await.unwrap();
+        let last = context.holders.last(&context.users.state());
+        assert_eq!(last.map(|owner| owner.uid).as_deref(), Some("uid-of-billing"));
     }
 
     #[tokio::test(start_paused = true)]
