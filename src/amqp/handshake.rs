@@ -239,8 +239,11 @@ impl Capabilities {
 }
 
 /// What clients take the broker for. Some do without what they do not find promised by product and version: Kombu, and so
-/// Celery, without `global` of `basic.qos`; NServiceBus does not connect at all.
-const LEVEL: (&str, &str) = ("RabbitMQ", "4.3.0");
+/// Celery, without `global` of `basic.qos`; NServiceBus does not connect at all, below 3.10.
+///
+/// It stays below 4.0, from which on Kombu 5.7 does without `global` too. A Celery worker could not raise its prefetch for the
+/// tasks that it holds to begin later, and would get no other once it holds as many as its first prefetch.
+const LEVEL: (&str, &str) = ("RabbitMQ", "3.13.7");
 
 fn server_properties(settings: &Settings) -> Table {
     let capabilities = Table::default()

@@ -91,7 +91,7 @@ async fn the_broker_says_what_it_can_do() {
 }
 
 /// Kombu, and so Celery, takes `global` of `basic.qos` for what it is in RabbitMQ only where the product is that, of version
-/// 3.3 or later; NServiceBus refuses versions below 3.10, and reads three numbers.
+/// 3.3 or later and, since Kombu 5.7, below 4.0; NServiceBus refuses versions below 3.10, and reads three numbers.
 #[tokio::test]
 async fn clients_that_go_by_product_and_version_find_what_is_done_here() {
     let mut client = Client::unspoken(&FakeBroker::new(), Settings::default(), 4096);
@@ -101,6 +101,7 @@ async fn clients_that_go_by_product_and_version_find_what_is_done_here() {
     assert_eq!((text("product"), text("product_name")), ("RabbitMQ", "FerryMQ"));
     let numbers: Vec<u32> = text("version").split('.').map(|part| part.parse().unwrap()).collect();
     assert!(numbers.len() == 3 && numbers >= vec![3, 10, 0], "{numbers:?}");
+    assert!(numbers < vec![4, 0, 0], "Celery's delayed tasks would use up its prefetch: {numbers:?}");
 }
 
 #[tokio::test]
