@@ -116,7 +116,7 @@ words! {
         MachineGone: "A broker's machine is gone, and its volume with it.",
         ScalingUp: "Brokers that were added have not all joined.",
         ScalingDown: "Brokers that are to go are emptied first, then leave the cluster, then stop.",
-        ScaleDownRefused: "Fewer brokers were asked for than the queues need, or a volume claim is deleted or missing.",
+        ScaleDownRefused: "Fewer brokers were asked for than the queues need, or a volume claim is deleted, lost or missing.",
         ScaledToZero: "No broker runs, as replicas is 0; the volumes keep what they hold.",
         AllRunning: "There are as many brokers as the spec asks for.",
         AllUpdated: "Every broker runs what the spec asks for.",

@@ -9,7 +9,9 @@ use k8s_openapi::{api::core::v1::PersistentVolumeClaim, apimachinery::pkg::apis:
 use kube::ResourceExt;
 
 use crate::{
-    message_queue::{dereference::Observed, foreign::different_clusters, scale::is_emptied, volumes::is_bound},
+    message_queue::{
+        dereference::Observed, foreign::different_clusters, going_volumes, scale::is_emptied, volumes::is_bound,
+    },
     names,
 };
 
@@ -206,8 +208,11 @@ pub(crate) fn few_left(cluster: &Cluster, observed: &Observed) -> Option<String>
     let left =
         names::pod(&cluster.name, *rest.iter().chain(others.iter().filter(|other| !is_lost(other))).find(has_data)?);
     let lost: Vec<String> = lost.iter().map(|ordinal| names::pod(&cluster.name, *ordinal)).collect();
+    // Both ways out end the brokers that are left.
+    let first = going_volumes::save_mounts(cluster, observed, observed.pods.keys().copied());
+    let first = first.map(|first| format!("{first}; only then ")).unwrap_or_default();
     Some(format!(
-        "what {} had is gone, and without that there is no majority of {} brokers that vote: set replicas to 0, bring all \
+        "what {} had is gone, and without that there is no majority of {} brokers that vote: {first}set replicas to 0, bring all \
          volumes back, and only then put replicas back (only the original volumes, no snapshots: these can overwrite what {left} \
          has); or see what {left} has, \
          and decide whether the cluster goes on with it: kubectl exec {left} --namespace {} -- /ferrymq ctl recover",
@@ -313,7 +318,7 @@ mod tests {
     use ferrymq_admin_api::NodeView;
 
     use super::*;
-    use crate::fixture::{cluster, node, resource, shard, view};
+    use crate::fixture::{cluster, node, resource, rolling, shard, view};
 
     fn three() -> Cluster {
         cluster("{replicas: 3, storage: {size: 1Gi}}")
@@ -383,6 +388,16 @@ mod tests {
         observed.brokers.insert(2, Ok(node(2, Phase::Unformed, None)));
         observed.brokers.insert(1, Ok(node(1, Phase::Serving, Some("c"))));
         assert_eq!(few_left(&three(), &observed), None, "it takes the others in");
+    }
+
+    #[test]
+    fn a_lost_claim_of_the_broker_that_is_left_is_to_be_bound_first() {
+        let mut observed = rolling(["new"; 3]);
+        observed.brokers.extend(unformed().into_iter().map(|(ordinal, node)| (ordinal, Ok(node))));
+        observed.brokers.insert(1, Ok(node(1, Phase::Starting, Some("c"))));
+        observed.claims.get_mut(&1).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+        let told = few_left(&three(), &observed).unwrap();
+        assert!(told.contains("vote: first bind data-orders-1 again"), "{told}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use ferrymq_admin_api::{ClusterStatus, NodeView};
 use ferrymq_api::Cluster;
 
 use crate::{
-    message_queue::{dereference::Observed, restart, scale::Step},
+    message_queue::{dereference::Observed, restart, scale::Step, trouble},
     names,
 };
 
@@ -24,6 +24,33 @@ pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
         && observed.pods.contains_key(&ordinal)
         && observed.node(ordinal).is_none_or(|node| node.cluster_id.is_some())
         && !observed.lost_volumes.contains_key(&ordinal)
+}
+
+/// Whether a broker still has its data mounted though its claim is `Lost`. No other pod gets that mount: the next one stays pending,
+/// so this ends with the pod, or when the claim is bound again.
+pub(super) fn has_only_mount(observed: &Observed, ordinal: u32) -> bool {
+    let Some(pod) = observed.pods.get(&ordinal) else { return false };
+    // One answer that is missed must not cost the mount.
+    let runs = pod.status.as_ref().and_then(|status| status.phase.as_deref()) == Some("Running");
+    observed.claims.get(&ordinal).is_some_and(|claim| trouble::phase(claim) == "Lost")
+        && observed.node(ordinal).map_or(runs, |node| node.cluster_id.is_some())
+        && !observed.lost_volumes.contains_key(&ordinal)
+}
+
+/// What comes before any of these brokers is stopped, where some have only their mounts.
+pub(super) fn save_mounts(
+    cluster: &Cluster,
+    observed: &Observed,
+    ordinals: impl Iterator<Item = u32>,
+) -> Option<String> {
+    let mounted = ordinals.filter(|ordinal| has_only_mount(observed, *ordinal));
+    let claims: Vec<String> = mounted.map(|ordinal| names::claim(&cluster.name, ordinal)).collect();
+    (!claims.is_empty()).then(|| {
+        format!(
+            "first bind {} again, or copy the data off, as a broker whose claim is Lost may not get at it once it has ended",
+            claims.join(", ")
+        )
+    })
 }
 
 /// Whether the claim of a broker is deleted, whatever its volume holds.
@@ -105,6 +132,27 @@ mod tests {
 
     fn step(replicas: u32, size: &str, observed: &Observed) -> Step {
         decide(&cluster(&format!("{{replicas: {replicas}, storage: {{size: {size}}}}}")), observed).step
+    }
+
+    #[test]
+    fn brokers_are_not_all_stopped_while_one_that_is_needed_runs_on_a_lost_claim() {
+        let none = cluster("{replicas: 0, storage: {size: 2Gi}}");
+        let lost = |mirrors: &[u64]| {
+            let mut seen = observed(mirrors, &[]);
+            seen.stateful_set = None;
+            seen.claims.get_mut(&0).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+            seen
+        };
+        assert_eq!(decide(&none, &lost(&[1, 2, 3])).replicas, 0, "the others fill it again");
+        let mut seen = lost(&[1]);
+        let refused = decide(&none, &seen).step;
+        assert!(matches!(&refused, Step::Refused { why, .. } if why.contains("bind data-orders-0 ")), "{refused:?}");
+        seen.view = None;
+        seen.brokers.insert(0, Err("timed out".to_owned()));
+        for (phase, replicas) in [("Running", 3), ("Pending", 0)] {
+            seen.pods.get_mut(&0).unwrap().status.as_mut().unwrap().phase = Some(phase.to_owned());
+            assert_eq!(decide(&none, &seen).replicas, replicas, "{phase}");
+        }
     }
 
     #[test]

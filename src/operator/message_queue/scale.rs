@@ -155,14 +155,19 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
     members.last().map_or(0, |last| last.saturating_add(1)).min(names::MOST_BROKERS)
 }
 
-/// Why the brokers are not all stopped: volumes that somebody deleted would go at one time, and the others cannot do without them.
+/// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
 fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
-    let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
+    let goes =
+        |ordinal: &u32| going_volumes::goes(observed, *ordinal) || going_volumes::has_only_mount(observed, *ordinal);
+    let away: Vec<u32> = (0..there).filter(goes).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
     let view = observed.current_view();
     if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
         return None;
+    }
+    if let Some(first) = going_volumes::save_mounts(cluster, observed, going.iter().copied()) {
+        return Some(format!("cannot stop all brokers: {first}; see docs/troubleshooting.md for ScaleDownRefused"));
     }
     let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
     Some(format!(

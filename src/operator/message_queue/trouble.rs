@@ -286,7 +286,7 @@ fn without_volume(cluster: &Cluster, observed: &Observed, ordinal: u32) -> Strin
     }
 }
 
-fn phase(claim: &PersistentVolumeClaim) -> &str {
+pub(super) fn phase(claim: &PersistentVolumeClaim) -> &str {
     claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
 }
 
