@@ -21,7 +21,7 @@ use super::{
     astray::{Astray, AstrayShards},
     backlog::Backlogs,
     base,
-    contact::Contact,
+    contact::{Contact, with_advice},
     figures::{ArchiveFigures, LAG_BOUNDS},
     gap::note_during,
     place::{PART_BYTES, Place, follows_part, last_time, note_astray, unless_damaged},
@@ -153,7 +153,7 @@ impl Archiver {
         let (cluster_id, name) = (cluster_id.to_owned(), self.cluster.clone());
         let record = ClusterRecord { cluster_id, name, began_at };
         let archive = self.archive().await?;
-        let there = archive.put_cluster(&record).await?;
+        let there = archive.put_cluster(&record).await.map_err(with_advice)?;
         if there.cluster_id == record.cluster_id {
             // Nothing waits for this: a store may refuse in any way what is there already, by a policy or a lock.
             let writes_over = archive.writes_over().await.unwrap_or_else(|error| {

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_archive::{Archive, ArchiveError, Trouble};
+use ferrymq_archive::{Archive, ArchiveError, ObjectError, Problem, Trouble};
 use ferrymq_replication::task;
 use tokio::time::{Instant, sleep_until};
 
@@ -19,6 +19,8 @@ const STANDS: Duration = Duration::from_secs(2);
 const TELL_EVERY: Duration = Duration::from_secs(60);
 /// How long nothing is asked of an archive for which there is nothing.
 const QUIET: Duration = Duration::from_secs(30);
+/// How long an archive that is open is used before its key is read again.
+const KEY_STANDS: Duration = Duration::from_secs(30);
 
 /// The archive, as this node reaches it.
 pub(super) struct Contact {
@@ -33,6 +35,8 @@ struct State {
     open: Option<Archive>,
     /// The same, also after it failed: for its key.
     last: Option<Archive>,
+    /// When the key is to be read again.
+    key_due_at: Instant,
     /// Why the last thing failed, and since when all does, in milliseconds since 1970.
     failing: Option<(String, u64)>,
     /// When that was logged last.
@@ -53,6 +57,7 @@ impl Contact {
         let state = State {
             open: None,
             last: None,
+            key_due_at: now,
             failing: None,
             told_at: now,
             reached_at: None,
@@ -67,21 +72,35 @@ impl Contact {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The archive, opened anew after it failed. Another key than before must be that of what is there: no restore reads an
-    /// archive of two keys.
+    /// The archive, opened anew after it failed, or its key was replaced: nobody could restore what is written with a key that
+    /// only this node still has. Another key than before must be that of what is there: no restore reads an archive of two keys.
     pub(super) async fn archive(&self) -> Result<Archive, ArchivingError> {
-        let open = self.state().open.clone();
-        if let Some(archive) = open {
-            return Ok(archive);
+        let open = {
+            let (mut state, now) = (self.state(), Instant::now());
+            if let Some(archive) = state.open.clone().filter(|_| now < state.key_due_at) {
+                return Ok(archive);
+            }
+            // Before it is read, so that others go on meanwhile.
+            state.key_due_at = now + KEY_STANDS;
+            state.open.clone()
+        };
+        let opened = self.opener.open().await;
+        if let Some(open) = open {
+            // The one that is open has its connections.
+            if opened.as_ref().is_ok_and(|archive| archive.has_key_of(&open)) {
+                return Ok(open);
+            }
+            // Not all who ask note what fails.
+            self.state().open = None;
         }
-        let archive = self.opener.open().await.map_err(ArchivingError::Open)?;
+        let archive = opened.map_err(ArchivingError::Open)?;
         // Only then is it asked for anything: who waits for an archive that is away does so after this.
         let has_other_key = self.state().last.as_ref().is_some_and(|last| !archive.has_key_of(last));
         if has_other_key {
             match archive.cluster_record().await {
                 Ok(_) => {}
                 Err(ArchiveError::Destination(error)) if error.trouble == Trouble::NotFound => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(with_advice(error)),
             }
         }
         let mut state = self.state();
@@ -195,6 +214,17 @@ impl State {
     }
 }
 
+/// Why the record of the cluster cannot be read; and what to do, where that is for the key.
+pub(super) fn with_advice(error: ArchiveError) -> ArchivingError {
+    if !matches!(error, ArchiveError::Object(ObjectError { problem: Problem::OtherKey, .. })) {
+        return error.into();
+    }
+    ArchivingError::Open(format!(
+        "{error}: put the old encryption-key back into its Secret, as nothing there can be restored without it; or give \
+         spec.backup.destination another prefix, or another volume, and archiving begins anew there"
+    ))
+}
+
 fn time_of(bytes: u64, rate: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64)
 }
@@ -205,6 +235,7 @@ mod tests {
 
     use ferrymq_archive::{ClusterRecord, Destination, Key, Place};
     use tempfile::TempDir;
+    use tokio::time::{advance, pause, resume};
 
     use super::*;
     use crate::archiving::{Archiver, Archiving};
@@ -235,9 +266,8 @@ mod tests {
         assert!(!begun.await.unwrap());
     }
 
-    #[tokio::test]
-    async fn an_archive_that_has_begun_is_not_opened_again_with_another_key() {
-        let directory = TempDir::new().unwrap();
+    /// One that reads its key from a secret, and that secret.
+    fn with_secret(directory: &TempDir) -> (Contact, Arc<Mutex<[u8; 32]>>) {
         let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
         let secret = Arc::new(Mutex::new([0_u8; 32]));
         let read = secret.clone();
@@ -245,7 +275,34 @@ mod tests {
             let key = Key::new(read.lock().unwrap().as_slice()).unwrap();
             Ok(Archive::new(destination.clone(), "shop/orders/1", Some(key)))
         });
-        let contact = Contact::new(opener, None);
+        (Contact::new(opener, None), secret)
+    }
+
+    #[tokio::test]
+    async fn a_key_that_is_replaced_while_nothing_fails_is_noticed_until_the_old_one_is_back() {
+        let directory = TempDir::new().unwrap();
+        let (contact, secret) = with_secret(&directory);
+        let archive = contact.archive().await.unwrap();
+        let record = ClusterRecord { cluster_id: "1".to_owned(), name: "orders".to_owned(), began_at: 0 };
+        archive.put_cluster(&record).await.unwrap();
+
+        *secret.lock().unwrap() = [1; 32];
+        pause();
+        advance(KEY_STANDS).await;
+        resume();
+        // Also by who asks next, though nobody has noted it.
+        for _ in 0..2 {
+            let error = contact.archive().await.unwrap_err().to_string();
+            assert!(error.contains("put the old encryption-key back"), "{error}");
+        }
+        *secret.lock().unwrap() = [0; 32];
+        assert!(contact.archive().await.unwrap().has_key_of(&archive));
+    }
+
+    #[tokio::test]
+    async fn an_archive_that_has_begun_is_not_opened_again_with_another_key() {
+        let directory = TempDir::new().unwrap();
+        let (contact, secret) = with_secret(&directory);
         let open_with = |byte: u8| {
             *secret.lock().unwrap() = [byte; 32];
             contact.note::<()>(Err(ArchivingError::Open("it is away".to_owned())));
