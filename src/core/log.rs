@@ -25,7 +25,8 @@ pub enum LogPosition {
     Last,
     /// At what comes from now on.
     Next,
-    /// At this offset; where no message has it, at the first one behind it, or at the end of the log.
+    /// At this offset; where no message has it, at the first one behind it, or at the end of the log. One that only
+    /// another log has skipped to may be refused.
     Offset(u64),
     /// At the first message that was stored at this time (milliseconds since 1970) or after it.
     Time(u64),

@@ -59,7 +59,7 @@ pub(crate) use command::{Answer, Command, Denied};
 pub(crate) use declared::Declared;
 pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
 pub(crate) use machine::CatalogueMachine;
-pub(crate) use offsets::LEVEL_OF_SKIPPING;
+pub(crate) use offsets::{LEVEL_OF_SKIPPING, time_of_skipped};
 pub(crate) use placement::LEVEL_OF_SPREADING;
 pub(crate) use pools::LEVEL_OF_POOLS;
 pub(crate) use records::{

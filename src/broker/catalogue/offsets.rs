@@ -12,6 +12,12 @@ const NUMBERS_A_MILLISECOND: u64 = 1000;
 /// Numbers that are skipped behind the last skip where the clock has not got past that one.
 const WITHOUT_CLOCK: u64 = 1 << 32;
 
+/// When a log skipped that gave this offset (milliseconds since 1970), later by a microsecond for each message since. None for an
+/// offset that no skip leads to.
+pub(crate) fn time_of_skipped(offset: u64) -> Option<u64> {
+    SKIPPED_TO.contains(&offset).then_some(offset / NUMBERS_A_MILLISECOND)
+}
+
 impl Catalogue {
     /// The logs of a shard give no new message a number up to this one.
     pub(super) fn skip_offsets(&mut self, shard: u32, upto: u64) -> Answer {

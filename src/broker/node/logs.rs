@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_core::{LogPosition, Refusal};
-use ferrymq_queue::QueueId;
+use ferrymq_queue::{QueueId, SKIPPED_TO};
 use ferrymq_replication::NodeId;
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
@@ -20,7 +20,7 @@ use super::{
     requests::{LONGEST_ANSWER, TO_READ},
 };
 use crate::{
-    catalogue::Retention,
+    catalogue::{Retention, time_of_skipped},
     link::{Call, Reply, encode},
     refusal::unavailable,
     shard::{LogBatch, LogRead},
@@ -56,7 +56,27 @@ fn grace(age: u64) -> Duration {
 
 impl Inner {
     /// The number of the message at a position of a log.
+    ///
+    /// An offset that another log has skipped to is refused where this one has never skipped, and has messages that came since:
+    /// at the end, the reader would pass over them. See docs/decisions/0045-offsets-after-a-loss.md.
     pub(crate) async fn find_in_log(&self, queue: &QueuePlace, position: LogPosition) -> Result<u64, Refusal> {
+        let found = self.ask_for_position(queue, position).await?;
+        let LogPosition::Offset(offset) = position else { return Ok(found) };
+        let Some(time) = time_of_skipped(offset).filter(|_| found < *SKIPPED_TO.start()) else { return Ok(found) };
+        let first_since = self.ask_for_position(queue, LogPosition::Time(time)).await?;
+        if first_since >= found {
+            return Ok(found);
+        }
+        let (name, host) = (&queue.name, &queue.virtual_host);
+        let reason = format!(
+            "offset {offset} is of a restored or earlier log: begin at 'first', or at a time before the restore or loss, \
+             so as not to pass over messages of stream queue '{name}' in vhost '{host}'"
+        );
+        Err(Refusal::Precondition { reason })
+    }
+
+    /// What the leader of a log finds at a position.
+    async fn ask_for_position(&self, queue: &QueuePlace, position: LogPosition) -> Result<u64, Refusal> {
         let call = Call::FindInLog { shard: queue.shard, queue: queue.id.get(), position };
         match self.ask_about(queue, &call).await? {
             Reply::Found(number) => Ok(number),

@@ -72,3 +72,30 @@ async fn a_restored_log_keeps_its_offsets_and_gives_none_again_that_came_after_i
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_offset_that_another_log_skipped_to_is_refused_where_messages_came_since() {
+    // Of a log that skipped in 2008.
+    const SKIPPED: u64 = 1_200_000_000_000_000;
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        client.session.declare_queue(log("l", LogDeclaration::default())).await.unwrap();
+        let mut early = cluster.client(0).await;
+        early.read("l", 100, LogPosition::Offset(SKIPPED)).await;
+        client.fill("l", 0..1).await;
+        assert_eq!(bodies(&early.receive(1).await), ["0"], "it had nothing to pass over");
+
+        let refused = client.session.subscribe(reading("l", 100, Some(LogPosition::Offset(SKIPPED)))).await;
+        assert!(matches!(refused, Err(Refusal::Precondition { .. })), "{refused:?}");
+
+        // What clients say for the end: a time in milliseconds or nanoseconds, and the most that they count to.
+        for end in [SKIPPED / 1000, SKIPPED * 1000, (1 << 53) - 1, u64::MAX / 2] {
+            let mut reader = cluster.client(0).await;
+            reader.read("l", 100, LogPosition::Offset(end)).await;
+            client.fill("l", end..end + 1).await;
+            assert_eq!(bodies(&reader.receive(1).await), [end.to_string()]);
+        }
+    })
+    .await;
+}
