@@ -112,6 +112,7 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         return Err(ImportError::NoQueue { name: name.clone(), virtual_host: from.virtual_host().to_owned() });
     }
     let mut plan = plan::plan(&definitions, &arguments.queues);
+    let warning = rest::leave_virtual_host(from.virtual_host(), to.virtual_host(), &mut plan);
     if arguments.dry_run {
         return Ok(report::plan(&plan).into());
     }
@@ -126,6 +127,9 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         despite_delivery_limit: arguments.despite_delivery_limit,
         progress: Progress::start(),
     };
+    if let Some(warning) = warning {
+        errand.progress.say(&warning);
+    }
     let mut links = Links::default();
     links.open(&errand).await?;
     declare::declare(links.both()?.1, &plan).await?;

@@ -1,10 +1,25 @@
-//! What of a virtual host FerryMQ keeps elsewhere, or has not: policies, users, permissions.
+//! What of a virtual host FerryMQ keeps elsewhere, or has not: policies, users, permissions, its bounds.
 
 use serde_json::Value;
 
 use super::{definitions::Definitions, plan::Plan};
 
 const HIDDEN: &str = "not seen: only an administrator may (rabbitmqctl set_user_tags USER administrator)";
+
+/// Warns where a virtual host goes into one of another name, as others may go there too: nothing in FerryMQ tells whose a
+/// queue was. Gives the warning, to be said before anything is made as well.
+pub(super) fn leave_virtual_host(from: &str, to: &str, plan: &mut Plan) -> Option<String> {
+    if from == to {
+        return None;
+    }
+    let why = format!(
+        "virtual host '{from}' goes into '{to}', and is not kept apart from others that go there: queues and exchanges of \
+         one name become one, and permissions such as '.*' reach those of all. Give each virtual host a cluster of its \
+         own, or see that no names are the same and narrow the permissions"
+    );
+    plan.leave("vhost", from, why.as_str());
+    Some(why)
+}
 
 /// Names all policies, whichever queues are chosen: RabbitMQ tells what they give a queue only with its statistics, and
 /// they are for exchanges too.
@@ -70,6 +85,15 @@ fn quoted(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_virtual_host_that_goes_into_another_one_is_warned_of() {
+        let mut plan = Plan::default();
+        assert!(leave_virtual_host("/", "/", &mut plan).is_none() && plan.left.is_empty(), "{plan:?}");
+        let warning = leave_virtual_host("shop", "/", &mut plan).unwrap();
+        assert!(warning.contains("'shop' goes into '/'") && warning.contains("'.*'"), "{warning}");
+        assert_eq!(plan.left[0].why, warning);
+    }
 
     #[test]
     fn who_may_do_what_is_said_as_it_is_written_here() {
