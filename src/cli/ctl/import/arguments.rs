@@ -38,6 +38,8 @@ pub struct ImportArguments {
     pub to_password_file: Option<PathBuf>,
 
     /// Only this queue, what it is bound to, and its messages; can be given more than once.
+    ///
+    /// The messages of a queue with a TTL and dead letters are moved only where it is named so.
     #[arg(long = "queue", value_name = "NAME")]
     pub queues: Vec<String>,
 

@@ -64,6 +64,14 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// Whether its messages expire and are dead-lettered then, by its arguments or by policies. The exchange for that can be
+    /// the default one, whose name is empty.
+    pub(super) fn passes_on_what_expires(&self) -> bool {
+        ["message-ttl", "dead-letter-exchange"].into_iter().all(|key| {
+            self.arguments.contains_key(&format!("x-{key}")) || self.effective_policy_definition.get(key).is_some()
+        })
+    }
+
     /// The lowest delivery limit that is told, or the usual one where nothing is: its statistics do not always have one.
     pub(super) fn lowest_delivery_limit(&self) -> Option<u64> {
         let by_policy = self.effective_policy_definition.get("delivery-limit").filter(|_| self.kind == "quorum");

@@ -32,7 +32,7 @@ pub(super) struct Plan {
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
     pub(super) left: Vec<Left>,
-    /// Whether RabbitMQ has queues that its list left out, or that came after it.
+    /// Whether RabbitMQ has queues that its list left out, that came after it, or whose messages wait for another run.
     pub(super) misses_queues: bool,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct NewQueue {
     pub(super) durable: bool,
     /// Those that FerryMQ has as well: texts and whole numbers.
     pub(super) arguments: Map<String, Value>,
-    /// Whether it is one whose messages are gone once they are acknowledged.
+    /// Whether its messages are moved: not those of a stream, nor those that may wait to be dead-lettered.
     pub(super) has_messages: bool,
     /// Whether RabbitMQ keeps it as a quorum queue.
     pub(super) is_quorum: bool,
@@ -84,9 +84,13 @@ impl Plan {
         self.left.push(Left { kind, name: name.to_owned(), why: why.into() });
     }
 
-    /// Notes a queue that another run would take.
+    /// Notes a queue that another run would take, or one that was made and whose messages still wait.
     pub(super) fn miss(&mut self, name: &str, why: &str) {
-        self.leave("queue", name, format!("missed, as {why}; run the same command again"));
+        if self.queues.iter().any(|queue| queue.name == name) {
+            self.leave("messages", name, "at the end it has messages in RabbitMQ, or cannot be counted");
+        } else {
+            self.leave("queue", name, format!("missed, as {why}; run the same command again"));
+        }
         self.misses_queues = true;
     }
 }
@@ -96,7 +100,7 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     let mut plan = Plan::default();
     let wanted = |name: &str| only.is_empty() || only.iter().any(|queue| queue == name);
     for queue in definitions.queues.iter().filter(|queue| wanted(&queue.name)) {
-        plan_queue(queue, &mut plan);
+        plan_queue(queue, !only.is_empty(), &mut plan);
     }
     plan.queues.sort_by(|one, other| one.name.cmp(&other.name));
     let sources: BTreeSet<&str> = definitions
@@ -154,7 +158,7 @@ fn leave_unlisted(definitions: &Definitions, plan: &mut Plan) {
     }
 }
 
-fn plan_queue(queue: &Queue, plan: &mut Plan) {
+fn plan_queue(queue: &Queue, is_named: bool, plan: &mut Plan) {
     let name = &queue.name;
     let messages = match queue.messages {
         Some(count) => format!("its {count} messages"),
@@ -199,11 +203,23 @@ fn plan_queue(queue: &Queue, plan: &mut Plan) {
     if stream {
         plan.leave("messages", name, format!("a stream is made without {messages}"));
     }
+    // Nothing tells a queue for delays from one for work whose consumers are stopped: who names it knows.
+    let waits = !stream && !is_named && queue.passes_on_what_expires();
+    if waits {
+        let why = format!(
+            "NOT moved: {messages} stay in RabbitMQ, as it has a TTL and dead letters, and FerryMQ would never pass them on. \
+             If programs consume from this queue, move them: run the same command with --queue '{name}'. If they wait there \
+             for a retry or a delay, let them expire, and run the same command again"
+        );
+        plan.leave("messages", name, why);
+        // A backlog that stays must not look like a move that is done.
+        plan.misses_queues |= queue.messages != Some(0);
+    }
     plan.queues.push(NewQueue {
         name: name.clone(),
         durable: queue.durable,
         arguments,
-        has_messages: !stream,
+        has_messages: !stream && !waits,
         is_quorum: queue.kind == "quorum",
         mean_bytes: queue.message_bytes.checked_div(queue.messages.unwrap_or(0)).unwrap_or(0),
         delivery_limit: queue.lowest_delivery_limit(),
@@ -375,6 +391,34 @@ mod tests {
         let left: Vec<_> = plan.left.iter().map(|left| &*left.name).collect();
         assert_eq!(left, ["a -> b", "b -> a", "b -> c"]);
         assert_eq!((plan.exchanges.len(), plan.bindings.len()), (1, 1));
+    }
+
+    #[test]
+    fn messages_that_wait_to_be_dead_lettered_stay_unless_their_queue_is_named() {
+        let unnamed = |messages: u64, more: &str| {
+            let queue = format!(r#"[{{"name":"q","durable":true,"auto_delete":false,"messages":{messages}{more}}}]"#);
+            plan(&definitions("[]", &queue, "[]"), &[])
+        };
+        for (more, waits) in [
+            (r#","arguments":{"x-message-ttl":5,"x-dead-letter-exchange":""}"#, true),
+            (r#","effective_policy_definition":{"message-ttl":5,"dead-letter-exchange":"work"}"#, true),
+            (r#","arguments":{"x-message-ttl":5},"effective_policy_definition":{"dead-letter-exchange":"work"}"#, true),
+            (r#","arguments":{"x-message-ttl":5}"#, false),
+            (r#","arguments":{"x-dead-letter-exchange":"dead"}"#, false),
+        ] {
+            let (all, empty, named) = (unnamed(7, more), unnamed(0, more), queue(more));
+            assert_eq!((all.queues[0].has_messages, all.misses_queues), (!waits, waits), "{more}");
+            assert_eq!(why(&all).iter().any(|why| why.contains("with --queue 'q'")), waits, "{more}");
+            assert!(!empty.misses_queues && !named.misses_queues && named.queues[0].has_messages, "{more}");
+        }
+    }
+
+    #[test]
+    fn a_queue_that_was_made_and_has_messages_at_the_end_is_not_called_missed() {
+        let mut plan = queue("");
+        plan.miss("q", "it was not listed");
+        assert_eq!(why(&plan), ["at the end it has messages in RabbitMQ, or cannot be counted"]);
+        assert!(plan.misses_queues);
     }
 
     #[test]

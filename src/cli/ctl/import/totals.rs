@@ -190,7 +190,8 @@ impl Totals {
         }
     }
 
-    /// The queues that a plan would have now and `planned` has not, where they have messages or may have; and why each is missed.
+    /// The queues that a plan would have now and `planned` has not moved, where they have messages or may have; and why each is
+    /// missed.
     ///
     /// # Errors
     ///
@@ -201,7 +202,8 @@ impl Totals {
         planned: &Plan,
     ) -> Result<Vec<(String, &'static str)>, ImportError> {
         let mut names = self.movable().await?;
-        for queue in &planned.queues {
+        // One whose messages wait is among them, as that list has neither arguments nor policies, and is counted too.
+        for queue in planned.queues.iter().filter(|queue| queue.has_messages) {
             names.remove(&queue.name);
         }
         if names.is_empty() {
