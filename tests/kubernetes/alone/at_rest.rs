@@ -21,6 +21,9 @@ const COUNTED: Duration = Duration::from_secs(30);
 /// So often a pod is touched, to have the operator look at its cluster.
 const TOUCHES: u32 = 30;
 
+/// For how long the story does nothing after it has touched a pod, while the operator's work is timed.
+const QUIET: Duration = Duration::from_millis(300);
+
 /// Looks at a cluster.
 const RECONCILES: &str = "ferrymq_operator_reconciles_total{kind=\"MessageQueue\",result=\"done\"}";
 
@@ -120,6 +123,8 @@ async fn milliseconds_of_a_reconcile(world: &World, operator: &Pod) -> f64 {
         // The API server tells when the operator looks: a page of its own metrics costs it time too.
         let asked = requests();
         world.prompt();
+        // The API server's page of metrics keeps a core busy, and whatever runs beside it takes longer for the same work.
+        tokio::time::sleep(QUIET).await;
         until("a reconcile", READY, async || (requests() > asked).then_some(())).await;
     }
     let worked = faults::processor_seconds(operator) - before;
