@@ -8,10 +8,7 @@
 use std::{
     future::{Future, poll_fn},
     pin::{Pin, pin},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -47,8 +44,6 @@ const LAST_REQUESTS: Duration = Duration::from_secs(20);
 const WATCH: Duration = Duration::from_secs(5);
 /// Events taken at a time.
 const EVENTS: usize = 64;
-
-static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
 /// Who is at the other end, and what was agreed upon.
 #[derive(Debug, Clone)]
@@ -122,10 +117,6 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) unread: Unread,
     /// The memory of deliveries that are not settled, where they are many.
     pub(crate) kept: Share,
-    /// Unique among the connections of this process; part of the consumer tags that are made up here.
-    pub(crate) number: u64,
-    /// Consumer tags made up here.
-    pub(crate) made_tags: u64,
     /// Methods that it has carried out since it last gave way to other tasks, but for those of single messages.
     pub(crate) methods_in_a_row: u32,
     /// Of its own changes of shared prefetches.
@@ -178,8 +169,6 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             clog,
             unread: Unread::new(unread),
             kept,
-            number: CONNECTIONS.fetch_add(1, Ordering::Relaxed),
-            made_tags: 0,
             methods_in_a_row: 0,
             prefetch_pace: Pace::default(),
             resumed: Resumed::default(),

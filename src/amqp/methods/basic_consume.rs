@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ferrymq_core::{ByteString, ConsumerId, Refusal, Session, Subscription, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
+use uuid::Uuid;
 
 use crate::{
     arguments,
@@ -43,7 +44,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::new(Code::ResourceError, sentence).into());
     }
     let queue = link.queue(number, method.queue)?;
-    let tag = if method.consumer_tag.is_empty() { made_tag(link) } else { method.consumer_tag };
+    let tag = if method.consumer_tag.is_empty() { made_tag() } else { method.consumer_tag };
     let channel = link.channel(number)?;
     if channel.by_tag.contains_key(&tag) {
         return Err(Exception::new(Code::NotAllowed, format!("attempt to reuse consumer tag '{tag}'")).into());
@@ -104,7 +105,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link.ask(number, request, subscribed).await
 }
 
-fn made_tag<S: Session, T: AsyncRead + AsyncWrite + Unpin>(link: &mut Link<'_, S, T>) -> ByteString {
-    link.made_tags += 1;
-    format!("amq.ctag-{:016x}{:06x}", link.number, link.made_tags).into()
+/// Random, and not counted: a client that recovers brings along the tags that other processes have made, and Java's and .NET's
+/// forget the first of two consumers that have the same.
+fn made_tag() -> ByteString {
+    format!("amq.ctag-{}", Uuid::new_v4().simple()).into()
 }

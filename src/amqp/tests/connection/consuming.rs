@@ -47,6 +47,20 @@ async fn messages_are_delivered_in_order_and_leave_when_they_are_acknowledged() 
 }
 
 #[tokio::test]
+async fn made_tags_are_not_counted_as_the_next_process_would_count_them_again() {
+    let broker = FakeBroker::new();
+    let mut client = with_messages(&broker, 0).await;
+    let mut made = async || {
+        let consume = BasicConsume { queue: "q".into(), ..Default::default() };
+        let Method::BasicConsumeOk(consuming) = client.ask(1, consume).await else { panic!("not consuming") };
+        consuming.consumer_tag
+    };
+    let (first, second) = (made().await, made().await);
+    let differences = first.bytes().zip(second.bytes()).filter(|(one, other)| one != other).count();
+    assert!(differences > 8, "{second} follows from {first}");
+}
+
+#[tokio::test]
 async fn who_does_not_acknowledge_need_not() {
     let broker = FakeBroker::new();
     let mut client = with_messages(&broker, 1000).await;
