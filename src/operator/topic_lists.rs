@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use ferrymq_admin_api::{TopicName, TopicView};
 use ferrymq_api::Topic;
-use kube::ResourceExt;
+
+use crate::index::name_of;
 
 /// Bytes of topics that are kept for a cluster beyond what its `Topic`s declare: some twenty thousand with a queue each.
 const MOST_KEPT: usize = 32 << 20;
@@ -47,7 +48,7 @@ pub(crate) fn is_too_long(read: usize, resources: impl FnOnce() -> Vec<Arc<Topic
 }
 
 pub(crate) fn name_in_broker(topic: &Topic) -> TopicName {
-    let name = topic.spec.name.clone().unwrap_or_else(|| topic.name_any());
+    let name = name_of(topic).unwrap_or_default().to_owned();
     TopicName { virtual_host: topic.spec.virtual_host.clone(), name }
 }
 
