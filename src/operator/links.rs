@@ -34,7 +34,7 @@ use crate::{
     message_queue::dereference::is_ready,
     names::{self, ADMIN_PORT},
     own_brokers::{self, recorded_id},
-    topic::{self, is_neighbour},
+    topic::{self, is_neighbour, wanting_queues},
     topic_lists::{is_too_long, keep_what_fits, name_in_broker, weight},
     watched::{Resources, Watched},
 };
@@ -229,10 +229,7 @@ impl Links {
     pub(crate) async fn hand_over(&self, topic: &CheckedTopic, before: &TopicView) {
         let had = before.declaration.queues.iter().map(|queue| queue.name.as_str());
         let given_up: Vec<&str> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != *name)).collect();
-        let waiting = self.topics.naming(given_up.iter().copied(), |other| {
-            is_neighbour(other, topic) && other.spec.queues.iter().any(|queue| given_up.contains(&&*queue.name))
-        });
-        self.have_looked_at(waiting).await;
+        self.have_looked_at(wanting_queues(topic, &given_up, &self.topics)).await;
     }
 
     /// A topic's exchange has come, or come back. Others that name it in their bindings are looked at now, and not after their

@@ -88,6 +88,13 @@ pub(crate) fn successors(gone: &Topic, all: &Resources<Topic>) -> Vec<Arc<Topic>
     })
 }
 
+/// The topics for the same cluster as this one that name any of these queues, in whichever virtual host.
+pub(crate) fn wanting_queues(topic: &CheckedTopic, queues: &[&str], all: &Resources<Topic>) -> Vec<Arc<Topic>> {
+    all.naming(queues.iter().copied(), |other| {
+        is_neighbour(other, topic) && other.spec.queues.iter().any(|queue| queues.contains(&queue.name.as_str()))
+    })
+}
+
 /// The topics that have a queue of this one, and whose resources went without the brokers being told. Not one that awaits its owner
 /// after a restore, nor one that another resource is about to take over.
 pub(crate) fn left_behind(topic: &CheckedTopic, context: &Context) -> Vec<Arc<TopicView>> {

@@ -9,7 +9,7 @@ mod namespaces;
 mod plan;
 mod status;
 
-pub(crate) use dereference::{is_neighbour, successors};
+pub(crate) use dereference::{is_neighbour, successors, wanting_queues};
 pub(crate) use namespaces::Namespaces;
 pub(crate) use status::is_to_be_looked_at;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::{
     context::Context,
     index::name_of,
     topic::{
-        dereference::{Observed, is_neighbour},
+        dereference::{Observed, is_neighbour, wanting_queues},
         plan::Plan,
     },
 };
@@ -47,10 +47,7 @@ impl Edits<'_> {
         let bound = view.declaration.queues.iter().filter(|had| !had.routing_keys.is_empty());
         let mut left_out: Vec<&str> = bound.map(|had| had.name.as_str()).collect();
         left_out.retain(|name| !names(topic, name) && view.queues.iter().any(|there| there.name == *name));
-        let wanting = self.context.topics.naming(left_out.iter().copied(), |other| {
-            other.spec.queues.iter().any(|wanted| left_out.contains(&wanted.name.as_str()))
-        });
-        let takers = neighbours(topic, &wanting);
+        let takers = neighbours(topic, &wanting_queues(topic, &left_out, &self.context.topics));
         let takers: Vec<_> = takers.iter().map(|taker| (taker, self.refusal(taker))).collect();
         left_out.iter().find_map(|queue| {
             let its_takers = takers.iter().filter(|(taker, _)| names(taker, queue));
