@@ -13,7 +13,7 @@ pub(crate) fn rival<K: ResourceExt>(
     owner: Option<&Owner>,
     wants_the_same: impl Fn(&K) -> bool,
 ) -> Option<String> {
-    let had_it = owner.and_then(|owner| owner.name.rsplit('/').next());
+    let had_it = owner.and_then(resource_name);
     let wanting = all.iter().filter(|resource| wants_the_same(resource));
     let first = wanting.min_by_key(|resource| {
         let is_newcomer = had_it != Some(resource.name_any().as_str());
@@ -21,4 +21,9 @@ pub(crate) fn rival<K: ResourceExt>(
     })?;
     let is_another = first.uid().as_deref() != Some(uid);
     is_another.then(|| format!("{}/{}", first.namespace().unwrap_or_default(), first.name_any()))
+}
+
+/// What the resource of an owner is called, without its namespace.
+pub(crate) fn resource_name(owner: &Owner) -> Option<&str> {
+    owner.name.rsplit('/').next()
 }

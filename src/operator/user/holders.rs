@@ -10,7 +10,7 @@ use ferrymq_admin_api::Owner;
 use ferrymq_api::User;
 use kube::ResourceExt;
 
-use crate::watched::Resources;
+use crate::{siblings, watched::Resources};
 
 /// The uids of those that had a name while another one wanted it. Neither the cluster nor the name of a `User` can be changed.
 #[derive(Default)]
@@ -25,7 +25,7 @@ impl Holders {
         let mut all = self.all();
         for user in wanting {
             let uid = user.uid().unwrap_or_default();
-            if owner.name.rsplit('/').next() != user.metadata.name.as_deref() {
+            if siblings::resource_name(owner) != user.metadata.name.as_deref() {
                 all.remove(&uid);
             } else if all.insert(uid) {
                 let living: HashSet<String> = users.state().iter().filter_map(|it| it.uid()).collect();
