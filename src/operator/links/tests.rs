@@ -12,6 +12,15 @@ use crate::{
     watched::resources,
 };
 
+impl Links {
+    /// This broker answers for a topic's cluster from now on, and is asked for no list.
+    pub(crate) fn link_to(&self, topic: &CheckedTopic, broker: InMemory) {
+        let followed = Followed::new();
+        followed.heard_of(Link::to_nobody(None).client.answered_by(broker), "1".to_owned());
+        self.all().insert((topic.namespace.clone(), topic.cluster.clone()), Arc::new(followed));
+    }
+}
+
 fn view(name: &str) -> TopicView {
     topic_view(&topic(&format!("{{cluster: orders, name: {name}, queues: [{{name: {name}-queue}}]}}")))
 }

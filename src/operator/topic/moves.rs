@@ -137,11 +137,22 @@ fn names(topic: &CheckedTopic, queue: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use bytes::Bytes;
+    use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall};
+    use ferrymq_api::MessageQueue;
+    use kube::runtime::watcher::Event;
+    use serde_json::json;
+
     use super::*;
     use crate::{
-        fixture::{context_with_topics, formed, topic_resource, topic_view},
+        error::ReconcileError,
+        fixture::{self, context_with_topics, formed, topic_resource, topic_view},
         links::Link,
-        topic::plan::next,
+        names::TOPIC_FINALIZER,
+        topic::{plan::next, step},
+        watched::{Watched, resources},
     };
 
     /// A topic's name, the queues that the brokers have of it, and those that it names. One called `refusing` adopts nothing.
@@ -188,6 +199,36 @@ mod tests {
         assert_edit("new", &[("taker", "", "moved x"), ("third", "x", "x")], Some("shop/third keeps"));
         assert_edit("new", &[("refusing", "", "x")], None);
         assert_edit("new", &[("refusing", "", "moved"), ("taker", "", "moved")], None);
+    }
+
+    #[tokio::test]
+    async fn a_reconcile_tells_the_brokers_nothing_of_an_edit_that_is_refused() {
+        let mut cluster = fixture::resource("{replicas: 3, storage: {size: 1Gi}}");
+        let status = json!({"formation": {"clusterId": "c", "time": "2026-11-22T12:00:00Z", "complete": true}});
+        cluster.status = Some(serde_json::from_value(status).unwrap());
+        let (clusters, mut writer, _) = resources::<MessageQueue>();
+        writer.apply_watcher_event(&Event::Apply(Watched::Readable(Arc::new(cluster))));
+        let mut giver = resource("giver", "new");
+        giver.metadata.finalizers = Some(vec![TOPIC_FINALIZER.to_owned()]);
+        let before = CheckedTopic::check(&resource("giver", "moved")).unwrap();
+        for (taker, is_declared) in [("taker", true), ("refusing", false)] {
+            let (mut context, _looked_at) = context_with_topics(vec![giver.clone(), resource(taker, "moved")]);
+            context.clusters = clusters.clone();
+            let declared = Arc::new(AtomicBool::new(false));
+            let heard = Arc::clone(&declared);
+            let view = Bytes::from(serde_json::to_vec(&topic_view(&CheckedTopic::check(&giver).unwrap())).unwrap());
+            let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let declares = call.method == http::Method::PUT;
+                heard.fetch_or(declares, Ordering::Relaxed);
+                let body = if declares { view.clone() } else { Bytes::from_static(br#"{"entry":1}"#) };
+                Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
+            });
+            context.links.link_to(&before, broker);
+            context.links.learn(&before, Some(topic_view(&before)));
+            // It gets as far as its status, for which there is no API server.
+            assert!(matches!(step(&giver, &context).await, Err(ReconcileError::Status { .. })), "{taker}");
+            assert_eq!(declared.load(Ordering::Relaxed), is_declared, "{taker}");
+        }
     }
 
     #[tokio::test]
