@@ -6,13 +6,14 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs`, `large.rs`, `limits.rs` | the tests |
+//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
 #[allow(dead_code, reason = "the tests of clients use more of it")]
 #[path = "../clients/dev.rs"]
 mod dev;
+mod expiry;
 mod goods;
 mod import;
 mod large;

@@ -49,9 +49,14 @@ impl Wire {
 
     /// The same; once, before the second slice of a queue is asked for, these frames are sent on the channel that reads it.
     pub(crate) fn interjecting(uri: &str, frames: Vec<Frame>) -> Self {
+        Self::interjecting_before(uri, "ferrymq-import-2", frames)
+    }
+
+    /// The same; once, before a queue or a consumer of this name is first named, these frames are sent on that channel.
+    pub(crate) fn interjecting_before(uri: &str, name: &'static str, frames: Vec<Frame>) -> Self {
         let is_due = Arc::new(AtomicBool::new(true));
         Self::passing(uri, move |near, far| {
-            pass_with(near, far, frames.clone(), is_due.clone());
+            pass_with(near, far, name, frames.clone(), is_due.clone());
             pass(far, near, u64::MAX);
         })
     }
@@ -204,16 +209,17 @@ fn pass_redelivered_late(from: &TcpStream, to: &TcpStream) {
     });
 }
 
-/// Passes on what a client sends; where that is due, `frames` go before the first method that names the second slice's consumer.
-fn pass_with(from: &TcpStream, to: &TcpStream, frames: Vec<Frame>, is_due: Arc<AtomicBool>) {
-    const CONSUMER: &[u8] = b"\x10ferrymq-import-2";
+/// Passes on what a client sends; where that is due, `frames` go before the first method that has this `name`.
+fn pass_with(from: &TcpStream, to: &TcpStream, name: &str, frames: Vec<Frame>, is_due: Arc<AtomicBool>) {
+    let mut named = vec![u8::try_from(name.len()).unwrap()];
+    named.extend(name.bytes());
     let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
     thread::spawn(move || {
         // The protocol's header, which is no frame.
         let _ = io::copy(&mut (&from).take(8), &mut to);
         while let Some((head, rest)) = read_frame(&mut from) {
             let mut bytes: Vec<u8> = Vec::new();
-            if rest.windows(CONSUMER.len()).any(|part| part == CONSUMER) && is_due.swap(false, Ordering::Relaxed) {
+            if rest.windows(named.len()).any(|part| part == named.as_slice()) && is_due.swap(false, Ordering::Relaxed) {
                 for (kind, payload) in &frames {
                     bytes.extend([*kind, head[1], head[2]]);
                     bytes.extend(u32::try_from(payload.len()).unwrap().to_be_bytes());

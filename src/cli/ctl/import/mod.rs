@@ -49,7 +49,10 @@ mod walk;
 mod window;
 mod writer;
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 pub use arguments::{Hidden, ImportArguments};
 pub use error::ImportError;
@@ -138,26 +141,23 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         return Ok(report::plan(&plan).into());
     }
     let mut totals = Totals::new(management, errand.from.virtual_host());
-    let (rows, unread) = messages(&errand, &mut links, &mut totals, &plan).await?;
+    let (rows, unread) = messages(&errand, &mut links, &mut totals, &mut plan, arguments.queues.is_empty()).await?;
     let is_all_read = unread.is_empty();
     plan.left.extend(unread);
-    if arguments.queues.is_empty() {
-        for (name, why) in totals.unplanned(links.both()?.0, &plan).await? {
-            plan.miss(&name, why);
-        }
-    }
     links.forget().await;
     let text = format!("{}\n{}", report::left(&plan), report::queues(&rows));
     let is_well = is_all_read && report::is_well(&plan, &rows, arguments.copy);
     Ok(Answer { text, exit_code: u8::from(!is_well) })
 }
 
-/// Gives the queues that were read to their ends, and what is to be said of the others.
+/// Gives the queues that were read to their ends, and what is to be said of the others. Where the plan is of the
+/// whole virtual host, notes in it the queues that were not moved and have messages.
 async fn messages(
     errand: &Errand,
     links: &mut Links,
     totals: &mut Totals,
-    plan: &Plan,
+    plan: &mut Plan,
+    is_whole: bool,
 ) -> Result<(Vec<Row>, Vec<Left>), ImportError> {
     let (mut done, mut unread) = (Vec::new(), Vec::new());
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
@@ -179,8 +179,10 @@ async fn messages(
         let verified = if errand.verify { Some(verify(errand, to, &reached, now).await?) } else { None };
         done.push((reached, now, verified));
     }
-    // Only now: a queue that was moved can get more while others are, also where no program runs, as their dead letters.
     let (from, _) = links.both()?;
+    // Upstream first: a message that expires meanwhile is counted where it waited, or else where it went.
+    let upstream = if is_whole { totals.unplanned(from, plan).await? } else { Vec::new() };
+    // Only now: a queue that was moved can get more while others are, also where no program runs, as their dead letters.
     let mut rows = Vec::new();
     for (reached, now, verified) in done {
         let left = still_there(from, &reached).await?;
@@ -188,6 +190,13 @@ async fn messages(
         rows.push(Row { reached, file, left, total: None, now, verified });
     }
     totals.compare(from, &mut rows).await?;
+    if is_whole {
+        // Once more, as that may have taken long, and queues can be declared or filled meanwhile. Each is told once.
+        let missed: BTreeMap<_, _> = upstream.into_iter().chain(totals.unplanned(from, plan).await?).collect();
+        for (name, why) in missed {
+            plan.miss(&name, why);
+        }
+    }
     Ok((rows, unread))
 }
 
