@@ -15,6 +15,7 @@ use crate::{
         dereference::{Observed, left_behind},
         farewell::farewell,
         heirs::Heirs,
+        leftovers::warn_of_leftovers,
         plan::{Declare, Plan, declaration, next},
     },
 };
@@ -34,6 +35,9 @@ pub(crate) async fn carry_out(
             context.links.learn(topic, Some(view.clone()));
             if let Some(before) = &link.view {
                 context.links.hand_over(topic, before).await;
+                if declare.stale_owner.is_some() {
+                    warn_of_leftovers(topic, before, context).await;
+                }
             }
             // Only where something was put right: else two that name each other's exchanges could wake each other for ever.
             if view.in_sync && link.view.as_ref().is_none_or(|before| !before.in_sync) {
@@ -161,9 +165,7 @@ pub(crate) async fn remove(
     let Some(link) = &observed.link else { return waits(&observed.silence) };
     let heirs = Heirs::of(resource, context);
     let (delete, only_if_empty) = if heirs.take_all_of(resource) { (false, false) } else { (delete, only_if_empty) };
-    if !delete {
-        declare_last_edit(resource, observed, link, context).await;
-    }
+    let edited = if delete { None } else { declare_last_edit(resource, observed, link, context).await };
     // The brokers may not have heard of the last edit. From the resource: what was checked of it has no queues.
     let mut queues: Vec<String> = resource.spec.queues.iter().map(|queue| queue.name.clone()).collect();
     if delete && !only_if_empty {
@@ -177,6 +179,10 @@ pub(crate) async fn remove(
             context.links.learn(topic, None);
             let (reason, note) = farewell(topic, observed, delete);
             context.tell(resource, EventType::Normal, reason, "Remove", note).await;
+            let last = edited.as_ref().or(link.view.as_ref());
+            if let Some(retained) = last.filter(|view| !delete && view.declaration.owner.uid == topic.uid) {
+                warn_of_leftovers(topic, retained, context).await;
+            }
             Ok(None)
         }
         Err(error) => match error.refusal().map(|refusal| refusal.reason) {
@@ -205,17 +211,25 @@ fn has_all_that_it_names(resource: &Topic, link: &Link) -> bool {
 /// Tells the brokers of an edit that they have not heard, of a topic that is to be given up, or waits to be empty: nobody would
 /// later. A queue that was taken out would stay bound, and partitions be trimmed by the retention of before.
 ///
-/// All of the edit, or nothing: what such a queue got may be meant for another one now, and would go nowhere.
-async fn declare_last_edit(resource: &Topic, observed: &Observed, link: &Link, context: &Context) {
-    let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return };
+/// All of the edit, or nothing: what such a queue got may be meant for another one now, and would go nowhere. Gives the topic
+/// as it is then, where the brokers have taken an edit.
+async fn declare_last_edit(
+    resource: &Topic,
+    observed: &Observed,
+    link: &Link,
+    context: &Context,
+) -> Option<Arc<TopicView>> {
+    let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return None };
     let told = &view.declaration;
     if told.owner.uid != topic.uid || *told == declaration(&topic) {
-        return;
+        return None;
     }
     let outcome = carry_out(resource, &topic, observed, next(&topic, observed), context).await;
-    if !matches!(outcome, Plan::Settled { .. }) {
-        tracing::warn!(topic = %topic.name, ?outcome, "a topic whose resource is deleted may stay as it was before its last edit");
+    if let Plan::Settled { view, .. } = outcome {
+        return Some(view);
     }
+    tracing::warn!(topic = %topic.name, ?outcome, "a topic whose resource is deleted may stay as it was before its last edit");
+    None
 }
 
 #[cfg(test)]

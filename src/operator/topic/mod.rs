@@ -4,6 +4,7 @@ mod apply;
 mod dereference;
 mod farewell;
 mod heirs;
+mod leftovers;
 mod moves;
 mod namespaces;
 mod plan;
