@@ -37,6 +37,10 @@ pub(crate) fn without_signs(client: Client) -> Client {
 
 /// Gives each key that is the sign another last character, also where it is written with escapes.
 fn change_signs(json: &mut [u8]) {
+    // Hardly any has the sign, or an escape that it can be written with: that is quicker to tell than where its keys are.
+    if str::from_utf8(json).is_ok_and(|json| !json.contains(SIGN) && !json.contains("\\u")) {
+        return;
+    }
     let mut rest = json;
     while let Some((begin, end)) = first_text(rest) {
         let (passed, after) = std::mem::take(&mut rest).split_at_mut(end + 1);

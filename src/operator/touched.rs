@@ -1,4 +1,4 @@
-//! Objects of which a watch has to tell only that they changed.
+//! Objects of which a watch has to tell only that they changed, or of which only the labels are asked for.
 
 use std::{borrow::Cow, collections::BTreeMap, marker::PhantomData};
 

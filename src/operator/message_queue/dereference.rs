@@ -37,7 +37,7 @@ use crate::{
         scale::{led_to_while_stopped, pods_for},
         surplus::{self, Surplus},
         volumes::is_bound,
-        writers::{without_idle_fields, without_writers},
+        writers::{SentClaim, SentCluster, SentPod, without_idle_fields},
     },
     names,
     objects::{Kind, controller},
@@ -309,10 +309,10 @@ pub(super) async fn current(
     name: &str,
 ) -> Result<Option<MessageQueue>, ReconcileError> {
     // Not from the cache of the watch: whether the cluster was formed already must never be read from the past.
-    Api::<MessageQueue>::namespaced(context.client.clone(), namespace)
+    Api::<SentCluster>::namespaced(context.client.clone(), namespace)
         .get_opt(name)
         .await
-        .map(|resource| resource.map(without_writers))
+        .map(|resource| resource.map(MessageQueue::from))
         .map_err(|source| ReconcileError::Read { what: format!("MessageQueue {name}"), source })
 }
 
@@ -534,13 +534,13 @@ async fn pods(
     cluster: &str,
     stateful_set: Option<&StatefulSet>,
 ) -> Result<BTreeMap<u32, Pod>, ReconcileError> {
-    let pods = Api::<Pod>::namespaced(context.client.clone(), namespace)
+    let pods = Api::<SentPod>::namespaced(context.client.clone(), namespace)
         .list(&ListParams::default().labels(&names::selector_text(cluster)))
         .await
         .map_err(|source| ReconcileError::Read { what: format!("the pods of {cluster}"), source })?;
     let uid = stateful_set.and_then(ResourceExt::uid);
-    let ours = |pod: Pod| Some((own_brokers::ordinal(&pod, cluster, uid.as_deref())?, without_writers(pod)));
-    Ok(pods.items.into_iter().filter_map(ours).collect())
+    let ours = |pod: Pod| Some((own_brokers::ordinal(&pod, cluster, uid.as_deref())?, pod));
+    Ok(pods.items.into_iter().map(Pod::from).filter_map(ours).collect())
 }
 
 pub(super) async fn claims(
@@ -548,7 +548,7 @@ pub(super) async fn claims(
     namespace: &str,
     cluster: &str,
 ) -> Result<BTreeMap<u32, PersistentVolumeClaim>, ReconcileError> {
-    let claims = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), namespace)
+    let claims = Api::<SentClaim>::namespaced(context.client.clone(), namespace)
         .list(&ListParams::default().labels(&names::selector_text(cluster)))
         .await
         .map_err(|source| ReconcileError::Read { what: format!("the volume claims of {cluster}"), source })?;
@@ -556,7 +556,7 @@ pub(super) async fn claims(
     Ok(claims
         .items
         .into_iter()
-        .filter_map(|claim| Some((names::ordinal(&prefix, &claim.name_any())?, without_writers(claim))))
+        .filter_map(|claim| Some((names::ordinal(&prefix, &claim.name_any())?, claim.into())))
         .collect())
 }
 

@@ -17,6 +17,7 @@ use crate::{
         machines::{self, HOST_NAME, Machine, MachineState, OnLostMachine},
     },
     names,
+    touched::Touched,
 };
 
 /// The zones of the machines that pods run on: what the label says that brokers are spread over. A machine that cannot be read
@@ -30,8 +31,8 @@ pub(crate) async fn zones(
     let reads = pods.iter().filter_map(|(ordinal, pod)| {
         let machine = pod.spec.as_ref()?.node_name.clone()?;
         Some(async move {
-            let machine = Api::<Node>::all(context.client.clone()).get_metadata_opt(&machine).await.ok()??;
-            let zone = machine.metadata.labels?.get(label)?.clone();
+            let machine = Api::<Touched<Node>>::all(context.client.clone()).get_opt(&machine).await.ok()??;
+            let zone = machine.labels().get(label)?.clone();
             Some((*ordinal, zone))
         })
     });

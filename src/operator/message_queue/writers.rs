@@ -1,13 +1,50 @@
-//! Who wrote which field (`managedFields`) is half of an object, and would be copied with it at each look.
+//! Who wrote which field (`managedFields`) is half of an object, and would be parsed and copied with it at each look.
 
+use ferrymq_api::{MessageQueue, MessageQueueSpec, MessageQueueStatus};
+use k8s_openapi::{
+    api::core::v1::{
+        PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus,
+    },
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
 use kube::{Resource, api::DynamicObject};
+use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
 use crate::{message_queue::build::BINDING_TYPE, names, objects::Kind};
 
-/// Keeps nothing of it.
-pub(super) fn without_writers<K: Resource>(mut object: K) -> K {
-    object.meta_mut().managed_fields = None;
-    object
+/// A kind as the API server sends it, of which all is read but who wrote which field.
+macro_rules! sent {
+    ($sent:ident, $kind:ident, $spec:ty, $status:ty) => {
+        #[derive(Debug, Clone, Deserialize, Resource)]
+        #[resource(inherit = $kind)]
+        pub(super) struct $sent {
+            #[serde(default, deserialize_with = "without_writers")]
+            metadata: ObjectMeta,
+            spec: $spec,
+            status: Option<$status>,
+        }
+
+        impl From<$sent> for $kind {
+            fn from($sent { metadata, spec, status }: $sent) -> Self {
+                Self { metadata, spec, status }
+            }
+        }
+    };
+}
+
+sent!(SentCluster, MessageQueue, MessageQueueSpec, MessageQueueStatus);
+sent!(SentPod, Pod, Option<PodSpec>, PodStatus);
+sent!(SentClaim, PersistentVolumeClaim, Option<PersistentVolumeClaimSpec>, PersistentVolumeClaimStatus);
+
+fn without_writers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ObjectMeta, D::Error> {
+    #[derive(Deserialize)]
+    struct SentMetadata {
+        #[serde(default, rename = "managedFields")]
+        _managed_fields: IgnoredAny,
+        #[serde(flatten)]
+        rest: ObjectMeta,
+    }
+    SentMetadata::deserialize(deserializer).map(|sent| sent.rest)
 }
 
 /// Keeps who wrote to an object and when, and which fields only where something is decided by that: those of a Service
@@ -30,6 +67,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn all_of_a_pod_is_read_but_who_wrote_which_field_however_deep_that_is() {
+        let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "orders", "uid": "s"});
+        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"containers": []}, "status": {"phase": "Running"},
+            "metadata": {"name": "orders-0", "generation": 2, "deletionTimestamp": "2026-01-02T03:04:05Z",
+                "labels": {"a": "b"}, "ownerReferences": [owner]}});
+        let whole: Pod = serde_json::from_value(pod.clone()).unwrap();
+        pod["metadata"]["managedFields"] = json!([{"fieldsV1": "DEEP"}]);
+        let deep = format!("{}{{}}{}", r#"{"f:a":"#.repeat(200), "}".repeat(200));
+        let sent: SentPod = serde_json::from_str(&pod.to_string().replace(r#""DEEP""#, &deep)).unwrap();
+        assert_eq!(Pod::from(sent), whole);
+    }
 
     #[test]
     fn of_who_wrote_which_field_only_that_is_kept_which_something_is_decided_by() {
