@@ -43,8 +43,8 @@ const BUDGET: &str = "DisruptionBudget";
 /// How the API server says that a pod has several budgets: in an answer of 500, which has neither a reason nor a cause.
 const SEVERAL_BUDGETS: &str = "more than one PodDisruptionBudget";
 
-/// Whether the budget is shut for the sake of one broker, which has what is nowhere else, on a volume that somebody deleted. Any
-/// other one may be restarted, and Kubernetes evicts none meanwhile, whoever asks.
+/// Whether the budget is shut for the sake of one broker, which has what is nowhere else, on a volume whose claim is deleted or
+/// `Lost`. Any other one may be restarted, and Kubernetes evicts none meanwhile, whoever asks.
 pub(crate) fn is_for_another(cluster: &str, observed: &Observed) -> bool {
     build::budget(cluster, observed) == Some(0)
         && observed.claims.keys().any(|ordinal| restart::takes_data_along(observed, *ordinal))

@@ -2,7 +2,7 @@
 //! in sync without it. A broker that serves nothing anyway goes first, and is not asked: a bad image is got rid of so. But
 //! what has not been seen to run is given to no second broker: one that would come back by itself is left alone then.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::once};
 
 use ferrymq_admin_api::{ClusterStatus, Phase, ShardView};
 use ferrymq_api::Cluster;
@@ -19,7 +19,7 @@ use crate::{
     message_queue::{
         broker_reads::broker_container,
         dereference::{Observed, is_ready},
-        eviction, machines, majority,
+        eviction, going_volumes, machines, majority,
         plan::COMES_BACK_WITHIN,
         scale::is_emptied,
         scrubbing, trial, trouble,
@@ -115,11 +115,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
         }
     }
     if let Some(ordinal) = lost.filter(|_| outdated.is_empty()) {
-        return Restart::Wait(format!(
-            "somebody deleted {}, which goes when {} stops, with what no majority of others has",
-            names::claim(&cluster.name, ordinal),
-            name(ordinal)
-        ));
+        return Restart::Wait(why_kept(cluster, observed, ordinal));
     }
     let held = left_for_later(observed);
     outdated.retain(|ordinal| !held.contains(ordinal));
@@ -168,6 +164,22 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
     if can_be_asked(ordinal, view) { Restart::Ask(ordinal) } else { Restart::Replace(ordinal) }
 }
 
+/// Why a broker that would take a majority along is not restarted.
+fn why_kept(cluster: &Cluster, observed: &Observed, ordinal: u32) -> String {
+    let pod = names::pod(&cluster.name, ordinal);
+    // A claim that is deleted goes, though it is bound again.
+    match going_volumes::save_mounts(cluster, observed, once(ordinal)).filter(|_| !loses_volume(observed, ordinal)) {
+        Some(first) => format!(
+            "{pod} may have what no majority of others has, and is not restarted: {first}; see docs/troubleshooting.md for \
+             VolumeLost"
+        ),
+        None => format!(
+            "somebody deleted {}, which goes when {pod} stops, with what no majority of others has",
+            names::claim(&cluster.name, ordinal)
+        ),
+    }
+}
+
 /// Whether others may be restarted though this broker does not serve. What it is made of is then tried by who is restarted: else
 /// that one would come back as it was, again and again. One whose volume is lost never starts, and waits for the others.
 pub(super) fn is_passed_over(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
@@ -193,7 +205,7 @@ fn is_spare(cluster: &Cluster, observed: &Observed, ordinal: u32) -> bool {
 }
 
 /// Whether a broker has something that the others cannot fill it with again, on a volume that goes as soon as it stops, as
-/// somebody deleted its claim.
+/// its claim is deleted or `Lost`.
 pub(crate) fn takes_data_along(observed: &Observed, ordinal: u32) -> bool {
     takes_majority_along(observed, ordinal) || scrubbing::keeps_running(observed, ordinal)
 }
@@ -207,15 +219,16 @@ fn would_hide_fault(observed: &Observed, ordinal: u32) -> bool {
 /// Whether a shard has no majority without the volume of a broker, which goes as soon as that stops. An old view does not tell: it
 /// may lack this broker, or the shards that need it.
 pub(super) fn takes_majority_along(observed: &Observed, ordinal: u32) -> bool {
+    let goes = |broker: u32| loses_volume(observed, broker) || going_volumes::has_only_mount(observed, broker);
     let is_needed = |view: &ClusterStatus| {
         // One that stops already with its volume is not to be counted on, though it answers while it hands over.
         let stop = observed.pods.iter().filter(|(_, pod)| pod.metadata.deletion_timestamp.is_some());
-        let mut away: Vec<u32> = stop.map(|(other, _)| *other).filter(|other| loses_volume(observed, *other)).collect();
+        let mut away: Vec<u32> = stop.map(|(other, _)| *other).filter(|other| goes(*other)).collect();
         away.push(ordinal);
         !majority::lost_without(view, &away).is_empty()
     };
     let view = observed.current_view();
-    loses_volume(observed, ordinal) && view.is_none_or(is_needed)
+    goes(ordinal) && view.is_none_or(is_needed)
 }
 
 /// Brokers that are not deleted while their machines may be being emptied, where others that do not serve are to be restarted too:

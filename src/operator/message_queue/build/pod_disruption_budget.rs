@@ -2,8 +2,8 @@
 //! because a machine that can never be drained costs more than a queue with a single mirror being away for a moment. A
 //! broker that is not ready may be evicted always where its volume stays: it serves nothing. One that lies on a machine may go
 //! with that, once it is drained, and the last copy of a queue is on a broker that is not ready: there the budget counts for all.
-//! Where somebody deleted a volume that has what is nowhere else, none may go, ready or not. Nor while Kubernetes would not make
-//! one of the pods again.
+//! Where a volume whose claim is deleted or `Lost` has what is nowhere else, none may go, ready or not. Nor while Kubernetes would
+//! not make one of the pods again.
 //!
 //! Kubernetes counts pods that are ready, and a broker is ready long before it has all that it is to hold. So the budget is
 //! what the mirrors that are in sync can spare now. It shrinks as soon as a broker goes, and grows again when that one is
@@ -236,6 +236,17 @@ mod tests {
         let going = json!({"metadata": {"name": "data-orders-2", "deletionTimestamp": "2026-11-22T12:00:00Z"}});
         observed.claims.insert(2, serde_json::from_value(going).unwrap());
         assert_eq!(evictable(THREE, &observed), Some(IntOrString::Int(0)));
+    }
+
+    #[test]
+    fn nobody_is_evicted_while_a_broker_that_is_needed_runs_on_a_lost_claim() {
+        let lost = |ordinal: u32| {
+            let mut observed = with(vec![shard(1, &[1, 2, 3], &[1, 2, 3]), shard(2, &[3], &[3])]);
+            observed.claims.get_mut(&ordinal).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+            evictable(THREE, &observed)
+        };
+        assert_eq!(lost(2), Some(IntOrString::Int(0)));
+        assert_eq!(lost(1), Some(IntOrString::Int(1)), "the others fill it again");
     }
 
     #[test]

@@ -431,3 +431,28 @@ fn a_retained_volume_that_was_deleted_is_not_taken_for_empty_before_its_cluster_
     let begun = json!({"clusterId": "c", "time": after, "members": [{"ordinal": 2, "uuid": "uuid-2"}]});
     assert_eq!(decided(before, begun), Restart::Replace(2), "all were found empty");
 }
+
+#[test]
+fn a_broker_that_is_needed_is_not_restarted_while_it_runs_on_a_lost_claim() {
+    let lost = |revisions: [&str; 3], mirrors: &[u64]| {
+        let mut observed = Observed { view: Some(view(vec![shard(1, mirrors, mirrors)])), ..rolling(revisions) };
+        observed.claims.get_mut(&2).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+        observed
+    };
+    let decided = |observed: &Observed| decide(&three(), observed, Gate::Open, MUCH_LATER);
+    let waits = |observed: &Observed, told: &str| matches!(decided(observed), Restart::Wait(why) if why.contains(told));
+    assert_eq!(decided(&lost(["new", "new", "old"], &[1, 2, 3])), Restart::Ask(2), "the others fill it again");
+    assert_eq!(decided(&lost(["new", "old", "old"], &[3])), Restart::Ask(1), "no other one waits for it");
+    let mut observed = lost(["new", "new", "old"], &[3]);
+    assert!(waits(&observed, "first bind data-orders-2 again"), "{:?}", decided(&observed));
+
+    // It is the one that is left of its cluster.
+    observed.view = None;
+    (0..3).for_each(|ordinal| starting(&mut observed, ordinal));
+    assert!(waits(&observed, "first bind data-orders-2 again"), "{:?}", decided(&observed));
+    assert_eq!(where_none_serves(&observed, MUCH_LATER), None);
+
+    let since = serde_json::from_value(serde_json::json!("2026-11-22T12:00:00Z")).unwrap();
+    observed.claims.get_mut(&2).unwrap().metadata.deletion_timestamp = since;
+    assert!(waits(&observed, "somebody deleted data-orders-2"), "to bind it does not help");
+}
