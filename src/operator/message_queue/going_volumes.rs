@@ -1,5 +1,5 @@
-//! Volumes that somebody deleted, and that last only as long as their brokers run. No sound volume is emptied onto them where
-//! shards would depend on them: that one is deleted afterwards. Pure.
+//! Volumes whose claims are deleted or `Lost`, and that last only as long as their brokers run. No sound volume is emptied onto
+//! them where shards would depend on them: that one is deleted afterwards. Pure.
 
 use ferrymq_admin_api::{ClusterStatus, NodeView};
 use ferrymq_api::Cluster;
@@ -18,12 +18,13 @@ pub(super) enum Purpose {
     SmallerVolumes,
 }
 
-/// Whether a broker has a pod on a volume that holds something, and goes with that pod.
+/// Whether a broker has a pod on a volume that holds something, and goes with that pod, as its claim is deleted or `Lost`.
 pub(super) fn goes(observed: &Observed, ordinal: u32) -> bool {
-    restart::loses_volume(observed, ordinal)
+    let goes_with_claim = restart::loses_volume(observed, ordinal)
         && observed.pods.contains_key(&ordinal)
         && observed.node(ordinal).is_none_or(|node| node.cluster_id.is_some())
-        && !observed.lost_volumes.contains_key(&ordinal)
+        && !observed.lost_volumes.contains_key(&ordinal);
+    goes_with_claim || has_only_mount(observed, ordinal)
 }
 
 /// Whether a broker still has its data mounted though its claim is `Lost`. No other pod gets that mount: the next one stays pending,
@@ -72,20 +73,31 @@ pub(super) fn heed(cluster: &Cluster, observed: &Observed, view: &ClusterStatus,
     };
     let (mut emptied, others): (Vec<&NodeView>, Vec<&NodeView>) =
         view.nodes.iter().partition(|node| node.draining || begun == Some(node.ordinal));
-    // What is on a deleted volume already is no worse off anywhere else.
+    // What is on a deleted volume already is no worse off anywhere else. Not so on a `Lost` one, which may be bound again.
     emptied.retain(|node| !is_deleted(observed, node.ordinal));
-    let going = others.iter().filter(|node| stays(node.ordinal) && goes(observed, node.ordinal));
-    let claims: Vec<String> = going.map(|node| names::claim(&cluster.name, node.ordinal)).collect();
-    if emptied.is_empty() || claims.is_empty() || !may_take_majority(claims.len(), view) {
+    let going: Vec<u32> =
+        others.iter().map(|node| node.ordinal).filter(|it| stays(*it) && goes(observed, *it)).collect();
+    if emptied.is_empty() || going.is_empty() || !may_take_majority(going.len(), view) {
         return step;
     }
     // One that is away is given nothing back: it may be dead.
     let undo = emptied.iter().find(|node| node.draining && node.reachable).map(|node| node.ordinal);
+    let (deleted, lost): (Vec<u32>, Vec<u32>) = going.into_iter().partition(|ordinal| is_deleted(observed, *ordinal));
+    let claims = |ordinals: &[u32]| {
+        ordinals.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect::<Vec<String>>().join(", ")
+    };
     let why = |not: &str, field: &str| {
+        if deleted.is_empty() {
+            return format!(
+                "{not}: queues would move to a broker whose claim is Lost, and cannot do without it when it ends; put {field} \
+                 back, or first bind {} again or replace that, as docs/troubleshooting.md says for VolumeLost",
+                claims(&lost)
+            );
+        }
         format!(
             "{not}: somebody deleted {}, and queues would move there that cannot do without it when it goes; put {field} back, \
              or first replace what was deleted, as docs/troubleshooting.md says for VolumeGoing",
-            claims.join(", ")
+            claims(&deleted)
         )
     };
     match purpose {
@@ -173,6 +185,30 @@ mod tests {
         let begins = Step::Tell { ordinal: 2, draining: true };
         assert_eq!(step(1, "2Gi", &observed(&[3], &[])), begins);
         assert_eq!(step(1, "2Gi", &observed(&[3], &[0, 2])), begins, "its own volume is no better");
+    }
+
+    #[test]
+    fn no_broker_goes_whose_queues_would_be_left_on_a_lost_claim() {
+        let lost = |ordinal: u32| {
+            let mut seen = observed(&[3], &[]);
+            seen.claims.get_mut(&ordinal).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+            seen
+        };
+        let mut seen = lost(0);
+        let refused = step(1, "2Gi", &seen);
+        assert!(
+            matches!(&refused, Step::Refused { why, undo: None } if why.contains("bind data-orders-0 ")),
+            "{refused:?}"
+        );
+        last(&mut seen).draining = true;
+        assert!(matches!(step(2, "2Gi", &seen), Step::Refused { undo: Some(2), .. }));
+        assert!(matches!(step(3, "1Gi", &seen), Step::TooFull { undo: Some(2), .. }));
+        assert_eq!(step(1, "2Gi", &lost(2)), Step::Tell { ordinal: 2, draining: true }, "it is emptied itself");
+
+        let mut seen = lost(0);
+        assert_eq!(step(3, "1Gi", &seen), Step::Tell { ordinal: 0, draining: true });
+        seen.claims.insert(1, observed(&[3], &[1]).claims.remove(&1).unwrap());
+        assert_eq!(step(3, "1Gi", &seen), Step::Tell { ordinal: 1, draining: true }, "a deleted one is first");
     }
 
     #[test]

@@ -108,10 +108,12 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed, gate: Gate, now: Ti
         outdated.retain(|ordinal| !would_hide_fault(observed, *ordinal));
         if outdated.is_empty() {
             let claim = names::claim(&cluster.name, kept);
-            return Restart::Wait(format!(
-                "somebody deleted {claim}, which goes when {} stops, and {found}",
-                name(kept)
-            ));
+            let why = if loses_volume(observed, kept) {
+                format!("somebody deleted {claim}, which goes when {} stops", name(kept))
+            } else {
+                format!("{claim} is Lost, so {} may not get at its data once it has ended", name(kept))
+            };
+            return Restart::Wait(format!("{why}, and {found}"));
         }
     }
     if let Some(ordinal) = lost.filter(|_| outdated.is_empty()) {

@@ -158,9 +158,7 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
 /// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
 fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
     // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
-    let goes =
-        |ordinal: &u32| going_volumes::goes(observed, *ordinal) || going_volumes::has_only_mount(observed, *ordinal);
-    let away: Vec<u32> = (0..there).filter(goes).collect();
+    let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
     let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
     let view = observed.current_view();
     if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {

@@ -146,6 +146,16 @@ mod tests {
     }
 
     #[test]
+    fn no_restart_or_eviction_takes_the_mount_of_another_broker_whose_claim_is_lost() {
+        let mut observed = faulty(["new", "old", "new"], &[]);
+        observed.claims.get_mut(&1).unwrap().status.as_mut().unwrap().phase = Some("Lost".to_owned());
+        assert!(takes_data_along(&observed, 1), "the budget goes by that");
+        let held = decide(&three(), &observed, Gate::Open, Timestamp::MAX);
+        let is_told = |why: &str| why.starts_with("data-orders-1 is Lost") && why.contains(FOUND);
+        assert!(matches!(&held, Restart::Wait(why) if is_told(why)), "{held:?}");
+    }
+
+    #[test]
     fn a_broker_that_cannot_start_does_not_wait_for_a_faulty_one_that_waits_for_it() {
         let mut observed = faulty(["new", "old", "new"], &[1]);
         let crashes = json!({"containerStatuses": [{"name": "broker", "image": "x", "imageID": "", "ready": false,

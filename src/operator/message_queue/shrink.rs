@@ -88,9 +88,10 @@ pub(crate) fn next(
         return Some((brokers, step));
     }
     let whole = all_in && view.shards.iter().all(|shard| shard.healthy);
-    // One that somebody deleted comes first: no other is emptied onto it.
-    let deleted = large.iter().find(|ordinal| going_volumes::goes(observed, **ordinal));
-    let step = match deleted.or(large.last()).filter(|_| whole) {
+    // One that goes with its pod comes first: no other is emptied onto it. A deleted one before a `Lost` one, which it may fill.
+    let going = large.iter().filter(|ordinal| going_volumes::goes(observed, **ordinal));
+    let going = going.min_by_key(|ordinal| !going_volumes::is_deleted(observed, **ordinal));
+    let step = match going.or(large.last()).filter(|_| whole) {
         Some(ordinal) => Step::Tell { ordinal: *ordinal, draining: true },
         None => Step::Await(format!("{} wait until every shard has all of its mirrors", volumes_of(cluster, &large))),
     };
