@@ -126,9 +126,8 @@ impl Context {
     where
         K: Resource<DynamicType = ()>,
     {
-        let note: String = note.chars().take(1_000).collect();
-        let event =
-            Event { type_, reason: reason.to_owned(), note: Some(note), action: action.to_owned(), secondary: None };
+        let note = Some(cut_to_fit(note));
+        let event = Event { type_, reason: reason.to_owned(), note, action: action.to_owned(), secondary: None };
         let recorder = self.recorder();
         if let Err(error) = recorder.publish(&event, &resource.object_ref(&())).await {
             tracing::debug!(%error, reason, "an event could not be written");
@@ -209,10 +208,22 @@ impl Context {
     }
 }
 
+/// The API server refuses an event whose note has more than 1,024 bytes.
+fn cut_to_fit(mut note: String) -> String {
+    note.truncate(note.floor_char_boundary(1_024));
+    note
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::fixture::context_with_users;
+
+    #[test]
+    fn a_note_is_cut_by_its_bytes_and_between_characters() {
+        assert_eq!(cut_to_fit("注文".repeat(500)).len(), 1_023);
+        assert_eq!(cut_to_fit("short".to_owned()), "short");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn of_thousands_of_routine_events_a_hundred_a_minute_are_written() {
