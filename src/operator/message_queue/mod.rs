@@ -46,6 +46,7 @@ mod shrink;
 pub(crate) mod snapshots;
 pub(crate) mod stale_keys;
 mod status;
+mod stopping;
 mod strays;
 mod surplus;
 pub(crate) mod trial;

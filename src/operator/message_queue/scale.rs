@@ -14,7 +14,7 @@ use crate::{
     message_queue::{
         dereference::Observed,
         going_volumes::{self, Purpose},
-        majority, reclaim, room, shrink, unclaimed, unformed, volumes,
+        majority, reclaim, room, shrink, stopping, unclaimed, unformed, volumes,
     },
     names::{self, EMPTIED_ANNOTATION},
 };
@@ -98,12 +98,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
 fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
     if wanted == 0 {
-        let there = observed.pods_to_keep();
-        if let Some(why) = lost_by_stopping(cluster, observed, there) {
-            return Scale { replicas: there, step: Step::Refused { why, undo: None } };
-        }
-        // Nobody is emptied: what the volumes hold waits there.
-        return Scale { replicas: 0, step: Step::None };
+        return stopping::decide(cluster, observed);
     }
     #[cfg(test)]
     if crate::model::Flaw::ScaleAtOnce.is_set() {
@@ -155,28 +150,8 @@ pub(super) fn pods_for(members: &BTreeSet<u32>) -> u32 {
     members.last().map_or(0, |last| last.saturating_add(1)).min(names::MOST_BROKERS)
 }
 
-/// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
-fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
-    // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
-    let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
-    let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
-    let view = observed.current_view();
-    if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
-        return None;
-    }
-    if let Some(first) = going_volumes::save_mounts(cluster, observed, going.iter().copied()) {
-        return Some(format!("cannot stop all brokers: {first}; see docs/troubleshooting.md for ScaleDownRefused"));
-    }
-    let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
-    Some(format!(
-        "cannot stop all brokers: somebody deleted {}, which would go then, with what no majority of others has; set \
-         replicas to {there} and see what StorageReady says, or delete the pods of these claims to give that up",
-        claims.join(", ")
-    ))
-}
-
 /// Whether a broker has a pod that is not being stopped.
-fn runs_on(observed: &Observed, ordinal: u32) -> bool {
+pub(super) fn runs_on(observed: &Observed, ordinal: u32) -> bool {
     observed.pods.get(&ordinal).is_some_and(|pod| pod.metadata.deletion_timestamp.is_none())
 }
 
@@ -554,31 +529,6 @@ mod tests {
         let begins = Step::Tell { ordinal: 3, draining: true };
         assert_eq!(step(60, 3, 9), begins, "a dead broker goes where there is room");
         assert_eq!(step(80, 3, 0), begins, "the others have all of it already");
-    }
-
-    #[test]
-    fn brokers_are_not_all_stopped_while_deleted_volumes_would_take_a_majority_along() {
-        let mut observed = observed(&[(9, false); 3], &[1, 2, 3]);
-        observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]));
-        let mut delete = |ordinal: u32| {
-            let deleted = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
-            observed.claims.get_mut(&ordinal).unwrap().metadata.deletion_timestamp = deleted;
-            decide(&wanted(0), &observed)
-        };
-        assert_eq!(delete(0).replicas, 0, "the others fill it again");
-        let scale = delete(1);
-        assert!(matches!(scale, Scale { replicas: 3, step: Step::Refused { undo: None, .. } }), "{scale:?}");
-        let between_two_sets = Observed { stateful_set: None, ..observed.clone() };
-        assert_eq!(decide(&wanted(0), &between_two_sets), scale);
-        let deleted = observed.claims[&1].metadata.deletion_timestamp.clone();
-        observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted;
-        assert_eq!(
-            decide(&wanted(0), &observed).replicas,
-            3,
-            "one that stops with its volume is no majority with the last"
-        );
-        observed.pods.remove(&1);
-        assert_eq!(decide(&wanted(0), &observed).replicas, 0, "what went is not waited for");
     }
 
     #[test]

@@ -1,0 +1,91 @@
+//! Whether all brokers are stopped where `replicas` is 0: not where their volumes would not outlast that. Pure.
+
+use ferrymq_api::Cluster;
+
+use crate::{
+    message_queue::{
+        dereference::Observed,
+        going_volumes, majority,
+        scale::{Scale, Step, runs_on},
+    },
+    names,
+};
+
+/// How many pods there are to be where none is asked for.
+pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
+    let there = observed.pods_to_keep();
+    if let Some(why) = lost_by_stopping(cluster, observed, there) {
+        return Scale { replicas: there, step: Step::Refused { why, undo: None } };
+    }
+    // Nobody is emptied: what the volumes hold waits there.
+    Scale { replicas: 0, step: Step::None }
+}
+
+/// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
+fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
+    // One that stops already cannot be kept, and is not to be counted on, though it answers while it hands over.
+    let away: Vec<u32> = (0..there).filter(|ordinal| going_volumes::goes(observed, *ordinal)).collect();
+    let going: Vec<u32> = away.iter().copied().filter(|ordinal| runs_on(observed, *ordinal)).collect();
+    let view = observed.current_view();
+    if going.is_empty() || view.is_some_and(|view| majority::lost_without(view, &away).is_empty()) {
+        return None;
+    }
+    if let Some(first) = going_volumes::save_mounts(cluster, observed, going.iter().copied()) {
+        return Some(format!("cannot stop all brokers: {first}; see docs/troubleshooting.md for ScaleDownRefused"));
+    }
+    let claims: Vec<String> = going.iter().map(|ordinal| names::claim(&cluster.name, *ordinal)).collect();
+    Some(format!(
+        "cannot stop all brokers: somebody deleted {}, which would go then, with what no majority of others has; set \
+         replicas to {there} and see what StorageReady says, or delete the pods of these claims to give that up",
+        claims.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        fixture::{cluster, rolling},
+        message_queue::scale,
+    };
+
+    const NONE: &str = "{replicas: 0, storage: {size: 1Gi}}";
+
+    fn stop(observed: &Observed) -> Scale {
+        scale::decide(&cluster(NONE), observed)
+    }
+
+    fn set_pods(observed: &mut Observed, replicas: u32) {
+        let spec = json!({"replicas": replicas, "selector": {}, "template": {}});
+        observed.stateful_set.as_mut().unwrap().spec = serde_json::from_value(spec).unwrap();
+    }
+
+    /// Three brokers that serve.
+    fn running() -> Observed {
+        let mut observed = rolling(["new"; 3]);
+        set_pods(&mut observed, 3);
+        observed
+    }
+
+    #[test]
+    fn brokers_are_not_all_stopped_while_deleted_volumes_would_take_a_majority_along() {
+        let mut observed = running();
+        let mut delete = |ordinal: u32| {
+            let deleted = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+            observed.claims.get_mut(&ordinal).unwrap().metadata.deletion_timestamp = deleted;
+            stop(&observed)
+        };
+        assert_eq!(delete(0).replicas, 0, "the others fill it again");
+        let scale = delete(1);
+        assert!(matches!(scale, Scale { replicas: 3, step: Step::Refused { undo: None, .. } }), "{scale:?}");
+        let between_two_sets = Observed { stateful_set: None, ..observed.clone() };
+        assert_eq!(stop(&between_two_sets), scale);
+        let deleted = observed.claims[&1].metadata.deletion_timestamp.clone();
+        observed.pods.get_mut(&1).unwrap().metadata.deletion_timestamp = deleted;
+        assert_eq!(stop(&observed).replicas, 3, "one that stops with its volume is no majority with the last");
+        observed.pods.remove(&1);
+        assert_eq!(stop(&observed).replicas, 0, "what went is not waited for");
+    }
+}
