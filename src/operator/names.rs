@@ -63,6 +63,9 @@ pub(crate) const PUT_BACK_ANNOTATION: &str = "ferrymq.io/put-back";
 /// On a `MessageQueue`: the plan of restarts that somebody approved.
 pub(crate) const APPROVED_ANNOTATION: &str = "ferrymq.io/approved-plan";
 
+/// On a `MessageQueue`, as `true`: nothing deletes the machines that its volumes lie on while no broker runs.
+pub(crate) const MACHINES_STAY_ANNOTATION: &str = "ferrymq.io/machines-stay";
+
 /// On the volume claim of a broker that was emptied and taken out of its cluster: that cluster.
 pub(crate) const EMPTIED_ANNOTATION: &str = "ferrymq.io/emptied";
 

@@ -60,10 +60,14 @@ async fn a_cluster_is_scaled_up_and_down_under_load_and_to_zero_and_back() {
     scale(&world, 3);
     world.condition::<MessageQueue>("orders", "Stalled", ("False", "NothingInTheWay"), READY).await;
 
-    // None at all: what was confirmed waits on the volumes.
-    traffic.flowing(200, READY).await;
-    traffic.disturb(&["orders-0", "orders-1", "orders-2"]);
+    // None at all: what was confirmed waits on the volumes. These lie on machines, which have to be said to stay.
     scale(&world, 0);
+    let refused = world.condition::<MessageQueue>("orders", "Ready", ("False", "ScaleDownRefused"), READY).await;
+    assert!(refused.contains("ferrymq.io/machines-stay=true"), "{refused}");
+    traffic.flowing(200, READY).await;
+    assert_eq!(world.pods().await.len(), 3);
+    traffic.disturb(&["orders-0", "orders-1", "orders-2"]);
+    world.kubectl(&["annotate", "mq/orders", "--overwrite", "ferrymq.io/machines-stay=true"]);
     world.condition::<MessageQueue>("orders", "Ready", ("True", "ScaledToZero"), READY).await;
     until("no pod to be left", READY, async || world.pods().await.is_empty().then_some(())).await;
     assert_eq!(claims(&world).await, 3);

@@ -1,6 +1,7 @@
 //! Whether all brokers are stopped where `replicas` is 0: not where their volumes would not outlast that. Pure.
 
 use ferrymq_api::Cluster;
+use kube::ResourceExt;
 
 use crate::{
     message_queue::{
@@ -8,13 +9,15 @@ use crate::{
         going_volumes, majority,
         scale::{Scale, Step, runs_on},
     },
-    names,
+    names::{self, MACHINES_STAY_ANNOTATION},
 };
 
 /// How many pods there are to be where none is asked for.
 pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     let there = observed.pods_to_keep();
-    if let Some(why) = lost_by_stopping(cluster, observed, there) {
+    if let Some(why) =
+        lost_by_stopping(cluster, observed, there).or_else(|| lost_with_machines(cluster, observed, there))
+    {
         return Scale { replicas: there, step: Step::Refused { why, undo: None } };
     }
     // Nobody is emptied: what the volumes hold waits there.
@@ -41,13 +44,32 @@ fn lost_by_stopping(cluster: &Cluster, observed: &Observed, there: u32) -> Optio
     ))
 }
 
+/// Why the brokers are not all stopped: their volumes may lie on machines, and an autoscaler deletes machines that are empty. A stop
+/// asks no budget, and nothing on a machine tells for certain that it stays, so the owner has to. How the brokers are does not count:
+/// one restart would let the stop through while nobody looks, and a recovery has the last copy to lose.
+fn lost_with_machines(cluster: &Cluster, observed: &Observed, there: u32) -> Option<String> {
+    let said = observed.resource.as_ref().and_then(|resource| resource.annotations().get(MACHINES_STAY_ANNOTATION));
+    let machines_stay = said.is_some_and(|said| said == "true");
+    // A stop that has begun is not taken back. Between two StatefulSets only the pods tell of it.
+    let is_to_run =
+        there > 0 && (observed.stateful_set.is_some() || (0..there).any(|ordinal| runs_on(observed, ordinal)));
+    (observed.volumes_on_machines && is_to_run && !machines_stay).then(|| {
+        format!(
+            "cannot stop all brokers: volumes lie on machines, or cannot be read and so may, and their messages are lost if an \
+             autoscaler deletes the machines once they are empty; set replicas to {there}, or see to it that these stay, and say \
+             so: `kubectl annotate mq/{} --overwrite {MACHINES_STAY_ANNOTATION}=true`",
+            cluster.name
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
     use crate::{
-        fixture::{cluster, rolling},
+        fixture::{cluster, resource, rolling},
         message_queue::scale,
     };
 
@@ -87,5 +109,51 @@ mod tests {
         assert_eq!(stop(&observed).replicas, 3, "one that stops with its volume is no majority with the last");
         observed.pods.remove(&1);
         assert_eq!(stop(&observed).replicas, 0, "what went is not waited for");
+    }
+
+    fn on_machines() -> Observed {
+        Observed { resource: Some(resource(NONE)), volumes_on_machines: true, ..running() }
+    }
+
+    fn say(observed: &mut Observed, stay: &str) {
+        let annotations = observed.resource.as_mut().unwrap().annotations_mut();
+        annotations.insert(MACHINES_STAY_ANNOTATION.to_owned(), stay.to_owned());
+    }
+
+    #[test]
+    fn brokers_whose_volumes_lie_on_machines_are_stopped_only_when_these_are_said_to_stay() {
+        let mut observed = on_machines();
+        let Scale { replicas: 3, step: Step::Refused { why, undo: None } } = stop(&observed) else {
+            panic!("they stop")
+        };
+        assert!(why.contains("`kubectl annotate mq/orders --overwrite ferrymq.io/machines-stay=true`"), "{why}");
+        assert_eq!(stop(&Observed { stateful_set: None, ..on_machines() }).replicas, 3, "between two sets");
+        assert_eq!(stop(&Observed { volumes_on_machines: false, ..on_machines() }).replicas, 0, "they lie elsewhere");
+        say(&mut observed, "false");
+        assert_eq!(stop(&observed).replicas, 3);
+        say(&mut observed, "true");
+        assert_eq!(stop(&observed), Scale { replicas: 0, step: Step::None });
+    }
+
+    #[test]
+    fn machines_take_back_no_stop_that_has_begun() {
+        let mut begun = on_machines();
+        set_pods(&mut begun, 0);
+        assert_eq!(stop(&begun), Scale { replicas: 0, step: Step::None });
+        begun.stateful_set = None;
+        for pod in begun.pods.values_mut() {
+            pod.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        }
+        assert_eq!(stop(&begun).replicas, 0, "between two sets");
+    }
+
+    #[test]
+    fn a_stop_is_refused_for_machines_also_while_brokers_are_away() {
+        let mut observed = on_machines();
+        observed.brokers.insert(2, Err("no route to host".to_owned()));
+        assert_eq!(stop(&observed).replicas, 3);
+        observed.brokers.clear();
+        observed.pods.clear();
+        assert_eq!(stop(&observed).replicas, 3, "all pods are made anew");
     }
 }

@@ -90,7 +90,8 @@ fn ready(
         if let Some(why) = scale_refused(plan, done) {
             return not(Reason::ScaleDownRefused, why);
         }
-        let message = "no broker runs, as replicas is 0; the volumes keep what they hold";
+        let so_long = if observed.volumes_on_machines { " as long as their machines stay" } else { "" };
+        let message = format!("no broker runs, as replicas is 0; the volumes keep what they hold{so_long}");
         return verdict(ConditionType::Ready, true, Reason::ScaledToZero, message);
     }
     // Pods that are not placed, as their volumes are lost, are told of behind it.

@@ -95,7 +95,10 @@ impl World {
         let expose = if self.chance.one_in(3) { ", expose: {type: LoadBalancer, eachBroker: true}" } else { "" };
         let listeners = format!("[{{name: amqp, protocol: amqp, port: 5672{expose}}}]");
         let spec = format!("{{replicas: 3, storage: {{size: 1Gi, reclaimPolicy: {policy}}}, listeners: {listeners}}}");
-        self.objects.put(CLUSTER, serde_json::to_value(resource(&spec)).unwrap());
+        let mut cluster = serde_json::to_value(resource(&spec)).unwrap();
+        // No machine here goes for being empty.
+        cluster["metadata"]["annotations"][crate::names::MACHINES_STAY_ANNOTATION] = json!("true");
+        self.objects.put(CLUSTER, cluster);
         self.tell(format!("a cluster is made, whose volumes are to {policy}"));
     }
 
