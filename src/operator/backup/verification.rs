@@ -7,7 +7,7 @@ use ferrymq_api::{
     Backup, BackupVerification, CheckedBackup, Cluster, ConditionType, Reason, condition, to_the_second,
 };
 use k8s_openapi::{
-    api::core::v1::{ContainerStateTerminated, Pod},
+    api::core::v1::{ContainerStateTerminated, PersistentVolumeClaim, Pod},
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::Timestamp,
 };
@@ -22,7 +22,10 @@ use crate::{
     cluster_state,
     context::Context,
     error::{ReconcileError, is_conflict},
-    message_queue::{build::verification_pod, plan::pull_policy},
+    message_queue::{
+        build::{keep_beside_broker, verification_pod},
+        plan::pull_policy,
+    },
     names::{self, VERIFY_ANNOTATION},
     objects::controller,
     times::since,
@@ -140,7 +143,7 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     };
     let image = cluster.pods.image.clone().unwrap_or_else(|| context.settings.broker_image.clone());
     let pull_policy = pull_policy(&cluster, &context.settings);
-    let Some(pod) = verification_pod(&cluster, resource, &image, pull_policy.as_deref()) else {
+    let Some(mut pod) = verification_pod(&cluster, resource, &image, pull_policy.as_deref()) else {
         return waits(format!("MessageQueue {} has no spec.backup, which says where it is archived", backup.cluster));
     };
     let one_at_a_time = "it waits for its turn, as one backup of a cluster is restored at a time";
@@ -149,6 +152,9 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
     }
     if let Some(other) = alike(api, &pod).await?.iter().find(|other| !is_left(other, Timestamp::now())) {
         return waits(format!("{one_at_a_time}: it is next, after pod {}", other.name_any()));
+    }
+    if is_archive_on_one_machine(&cluster, context).await? {
+        keep_beside_broker(&mut pod, &cluster);
     }
     match api.create(&PostParams::default(), &pod).await {
         Ok(_) => {
@@ -163,6 +169,19 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
         }
         Err(source) => Err(ReconcileError::Write { what: format!("Pod {}", pod.name_any()), source }),
     }
+}
+
+/// Whether a single broker archives to a claim that is not known to be for several machines. On another machine the pod would
+/// wait for that volume, and could get it as the broker lets go of it, which then does not start.
+async fn is_archive_on_one_machine(cluster: &Cluster, context: &Context) -> Result<bool, ReconcileError> {
+    let name = cluster.backup.as_ref().and_then(|backup| backup.source.claim());
+    let Some(name) = name.filter(|name| cluster.replicas == 1 && names::is_plain(name)) else { return Ok(false) };
+    let claim = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &cluster.namespace)
+        .get_opt(name)
+        .await
+        .map_err(|source| ReconcileError::Read { what: format!("PersistentVolumeClaim {name}"), source })?;
+    let modes = claim.and_then(|claim| claim.spec?.access_modes).unwrap_or_default();
+    Ok(!modes.iter().any(|mode| mode == "ReadWriteMany"))
 }
 
 /// The pods that restore a backup of the same cluster as this one. As the API server has them now.

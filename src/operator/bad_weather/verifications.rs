@@ -12,7 +12,7 @@ use super::{
     api_server::{ApiServer, Weather},
     condition, refusal, under,
 };
-use crate::names::{BACKUP_FINALIZER, SCHEDULED_LABEL, VERIFY_ANNOTATION};
+use crate::names::{self, BACKUP_FINALIZER, SCHEDULED_LABEL, VERIFY_ANNOTATION};
 
 const THREE: [&str; 3] = ["first", "second", "third"];
 
@@ -93,6 +93,31 @@ async fn backups_of_a_cluster_have_a_pod_one_after_the_other_however_that_fares(
                     pod["status"] = status.clone();
                 });
             }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_goes_to_the_machine_of_a_single_broker_where_no_other_can_mount_the_archive() {
+    let beside = json!({"requiredDuringSchedulingIgnoredDuringExecution": [
+        {"labelSelector": {"matchLabels": names::selector("orders")}, "topologyKey": "kubernetes.io/hostname"},
+    ]});
+    // A cluster that is stopped has no broker to wait for.
+    for (replicas, mode, wanted) in
+        [(1, "ReadWriteOnce", beside), (1, "ReadWriteMany", Value::Null), (0, "ReadWriteOnce", Value::Null)]
+    {
+        let server = asked_for_three();
+        server.ask_for("replicas", json!(replicas));
+        let claim = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim", "status": {"phase": "Bound"},
+            "metadata": {"name": "a", "namespace": "shop", "uid": "a"}, "spec": {"accessModes": [mode]},
+        });
+        server.keep("/api/v1/namespaces/shop/persistentvolumeclaims/a", claim);
+        under(&server, async {
+            sleep(MINUTE).await;
+            let pod = server.object(&format!("pods/{}-verify", with_pods(&server)[0])).unwrap();
+            assert_eq!(pod["spec"]["affinity"]["podAffinity"], wanted, "{replicas} on {mode}");
         })
         .await;
     }

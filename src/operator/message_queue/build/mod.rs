@@ -46,7 +46,7 @@ pub(crate) use default_user_secret::{
 pub(crate) use exposed_services::exposed_services;
 pub(crate) use pod_disruption_budget::budget;
 pub(crate) use stateful_set::{input, stateful_set};
-pub(crate) use verification_pod::verification_pod;
+pub(crate) use verification_pod::{keep_beside_broker, verification_pod};
 
 /// All objects of a cluster.
 pub(crate) fn objects(

@@ -9,7 +9,7 @@ use ferrymq_api::{Backup, Cluster};
 use k8s_openapi::{
     api::core::v1::{
         Affinity, Container, EphemeralVolumeSource, PersistentVolumeClaimSpec, PersistentVolumeClaimTemplate, Pod,
-        PodSpec, ResourceRequirements, Volume, VolumeResourceRequirements,
+        PodAffinity, PodAffinityTerm, PodSpec, ResourceRequirements, Volume, VolumeResourceRequirements,
     },
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::ObjectMeta},
 };
@@ -18,6 +18,7 @@ use kube::{Resource as _, ResourceExt as _};
 use super::{
     archives,
     pod::{container_security, mount, pod_security, pull_secrets},
+    selector,
 };
 use crate::names::{self, ARCHIVE, VERIFY_ANNOTATION};
 
@@ -110,6 +111,19 @@ fn of_identity(all: &BTreeMap<String, String>) -> BTreeMap<String, String> {
 fn machines(cluster: &Cluster) -> Option<Affinity> {
     let node_affinity = cluster.pods.template.affinity.as_ref()?.node_affinity.clone()?;
     Some(Affinity { node_affinity: Some(node_affinity), ..Affinity::default() })
+}
+
+/// Lets the pod go only to a machine that a broker's pod is on; so it waits while there is none.
+pub(crate) fn keep_beside_broker(pod: &mut Pod, cluster: &Cluster) {
+    let beside = PodAffinityTerm {
+        label_selector: Some(selector(cluster)),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    pod.spec.get_or_insert_default().affinity.get_or_insert_default().pod_affinity = Some(PodAffinity {
+        required_during_scheduling_ignored_during_execution: Some(vec![beside]),
+        ..PodAffinity::default()
+    });
 }
 
 /// An archive, as it is typed.
