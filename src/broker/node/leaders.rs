@@ -332,12 +332,16 @@ impl Inner {
     }
 
     /// Attaches a consumer of a node, where this one leads its shard; `None` where it does not, or may hand nothing to the
-    /// other node: it is asked again then.
+    /// other node: it is asked again then. Also where those in its way are out of reach: until they are back, or released.
     pub(super) fn attach(&self, node: NodeId, shard: u32, attachment: &Attachment) -> Option<bool> {
         let replica = self.replica(shard).filter(|_| self.may_hand_to(node))?;
         let queue = QueueId::new(attachment.queue)?;
         if replica.group.machine().machine().queue(queue).is_some() {
-            return replica.group.machine().attach(node, attachment);
+            let mut state = replica.group.machine();
+            let attached = state.attach(node, attachment)?;
+            // It may be the same client, whose broker has crashed: libraries that recover do not ask twice.
+            let waits = !attached && state.doubts_consumers_of(queue, |other| !self.is_within_reach(other));
+            return (!waits).then_some(attached);
         }
         replica.serves()?;
         let was_deleted = self.catalogue(|catalogue| {

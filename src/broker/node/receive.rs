@@ -316,7 +316,7 @@ mod tests {
     use crate::{
         gateway::NewConsumer,
         link::Attachment,
-        node::{Only, fixture::leader, requests::PAUSE},
+        node::{Only, QueuePlace, fixture::leader, requests::PAUSE},
     };
 
     #[tokio::test]
@@ -368,14 +368,34 @@ mod tests {
         assert!(matches!(timeout(PATIENCE, get).await, Ok(Ok(None))));
     }
 
-    #[tokio::test]
-    async fn a_node_that_has_started_again_is_handed_nothing_until_what_it_held_is_taken_back() {
-        let (node, queue, term) = leader().await;
+    fn make_in_shard(node: &Inner, queue: &QueuePlace, term: u64) {
         let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
         commands.create(queue.id);
         encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
         let replica = node.replica(queue.shard).unwrap();
         replica.group.machine().apply(Applied { index: 1, term, time: 1 }, entry.freeze(), &mut Vec::new());
+    }
+
+    #[tokio::test]
+    async fn nobody_is_refused_for_a_consumer_whose_node_is_out_of_reach() {
+        let (node, queue, term) = leader().await;
+        make_in_shard(&node, &queue, term);
+        let (here, shard, queue) = (node.id(), queue.shard, queue.id.get());
+        let window = Window { deliveries: 10, bytes: 1000 };
+        let alone = |consumer| Attachment { queue, consumer, prefetch: None, window, priority: 0, exclusive: true };
+        let replica = node.replica(shard).unwrap();
+        // It reaches no other one.
+        assert_eq!(replica.group.machine().attach(2, &alone(7)), Some(true));
+        assert_eq!(node.attach(here, shard, &alone(8)), None);
+        node.release(2);
+        assert_eq!(node.attach(here, shard, &alone(8)), Some(true));
+        assert_eq!(node.attach(here, shard, &alone(9)), Some(false));
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_started_again_is_handed_nothing_until_what_it_held_is_taken_back() {
+        let (node, queue, term) = leader().await;
+        make_in_shard(&node, &queue, term);
         // It reaches no other one.
         let (from, shard, queue) = (node.id(), queue.shard, queue.id.get());
         let window = Window { deliveries: 10, bytes: 1000 };

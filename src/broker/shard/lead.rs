@@ -280,9 +280,11 @@ impl Lead {
         self.doubts.insert(node, Doubt::new(epoch, node, &mut self.handouts));
     }
 
-    /// Whether all consumers of a queue are of nodes that are to tell anew: that they have left may not have come here.
-    pub(super) fn doubts_consumers_of(&self, queue: QueueId) -> bool {
-        self.handouts.get(&queue).is_some_and(|handout| handout.keys().all(|key| self.doubts.contains_key(&key.node)))
+    /// Whether all consumers of a queue are of nodes that are to tell anew, or are away: that they have left may not have
+    /// come here.
+    pub(super) fn doubts_consumers_of(&self, queue: QueueId, is_away: impl Fn(NodeId) -> bool) -> bool {
+        let is_doubted = |key: ConsumerKey| self.doubts.contains_key(&key.node) || is_away(key.node);
+        self.handouts.get(&queue).is_some_and(|handout| handout.keys().all(is_doubted))
     }
 
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.

@@ -166,11 +166,16 @@ impl ShardState {
             return None;
         }
         let attached = lead.attach(id, consumer_of(node, attachment), UnderWay::default());
-        if !attached && lead.doubts_consumers_of(id) {
+        if !attached && lead.doubts_consumers_of(id, |_| false) {
             return None;
         }
         self.hand_out(id);
         Some(attached)
+    }
+
+    /// Whether all consumers of a queue may have left, where this replica leads: their nodes are to tell anew, or are away.
+    pub(crate) fn doubts_consumers_of(&self, queue: QueueId, is_away: impl Fn(NodeId) -> bool) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.doubts_consumers_of(queue, is_away))
     }
 
     pub(crate) fn detach(&mut self, key: ConsumerKey, queue: u64) {
