@@ -80,6 +80,12 @@ pub(crate) fn partition_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
 
+/// The topic and the number of which [`partition_name`] makes this name.
+pub(super) fn partition_named(name: &str) -> Option<(&str, u32)> {
+    let (topic, number) = name.rsplit_once('-')?;
+    Some((topic, number.parse::<u32>().ok().filter(|number| partition_name(topic, *number) == name)?))
+}
+
 impl Catalogue {
     /// What a queue keeps, where it is a log.
     pub(crate) fn log(&self, queue: QueueId) -> Option<Retention> {
@@ -209,6 +215,15 @@ impl Catalogue {
             }
         }
         Ok(())
+    }
+
+    /// Whether a log is a partition that keeps what its topic says, also one that was given up. One that a client has made anew
+    /// may keep less or more.
+    pub(crate) fn keeps_as_its_topic(&self, host: &str, name: &str) -> bool {
+        let Some((topic, partition)) = partition_named(name) else { return false };
+        let kept = self.queue(host, name).and_then(|queue| self.logs.queues.get(&queue.id));
+        let log = self.logs.topics.get(&(host.to_owned(), topic.to_owned()));
+        log.is_some_and(|log| partition < log.partitions.get() && kept == Some(&log.retention))
     }
 
     /// Why a topic cannot have a log that it would adopt as a partition, where that has another retention.

@@ -11,7 +11,7 @@ use std::{
 
 use ferrymq_queue::{QueueId, partition_of};
 
-use super::{logs::partition_name, state::Target};
+use super::{logs::partition_named, state::Target};
 
 /// A partition's queue and shard; none where somebody deleted it.
 pub(super) type Partition = Option<Target>;
@@ -89,8 +89,7 @@ impl Partitions {
 
     /// Notes where the partition is that has this name, as `partition_name` gives it. Gives its topic, where it is one.
     pub(super) fn replace<'a>(&mut self, host: &str, name: &'a str, now: Partition) -> Option<&'a str> {
-        let (topic, number) = name.rsplit_once('-')?;
-        let number: u32 = number.parse().ok().filter(|number| partition_name(topic, *number) == name)?;
+        let (topic, number) = partition_named(name)?;
         let of_topic = self.topics.get_mut(host)?.get_mut(topic)?;
         let before = std::mem::replace(of_topic.in_order.get_mut(number as usize)?, now);
         let queues = Arc::make_mut(&mut of_topic.queues);

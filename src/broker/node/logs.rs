@@ -262,10 +262,19 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use std::{cell::OnceCell, collections::BTreeSet, num::NonZeroU16};
+    use std::{
+        cell::OnceCell,
+        collections::BTreeSet,
+        num::{NonZeroU16, NonZeroU32},
+        pin::pin,
+        sync::Arc,
+    };
 
     use bytes::BytesMut;
-    use ferrymq_core::{ConsumerId, Event, ExchangeName, Message, Properties, RoutingKey};
+    use ferrymq_core::{
+        ConsumerId, Event, ExchangeKind, ExchangeName, LogDeclaration, Message, Properties, QueueDeclaration,
+        QueueName, RoutingKey, Session as _,
+    };
     use ferrymq_queue::{CommandWriter, ConsumerKey, Outcome, Request, encode_request};
     use ferrymq_testkit::SimulatedDisk;
     use futures::FutureExt as _;
@@ -273,9 +282,10 @@ mod tests {
 
     use super::*;
     use crate::{
+        catalogue::{Answer, Command, TopicLogSpec, TopicSpec},
         gateway::{LogConsumers, NewLogConsumer},
         node::{
-            fixture::{lead_catalogue, leader, leader_with, settings, until},
+            fixture::{lead_catalogue, leader, leader_with, session_at, settings, until},
             log_answers::ROOM,
             requests::ATTEMPT,
         },
@@ -475,5 +485,80 @@ mod tests {
         let find = |position| node.find_in_log_here(queue.shard, queue.id.get(), position).now_or_never();
         assert_eq!(find(LogPosition::Next), Some(None));
         assert_eq!(find(LogPosition::First), Some(Some(1)));
+    }
+
+    /// Changes a node's copy of the catalogue, without an entry.
+    fn apply(node: &Inner, command: Command) {
+        let answer = node.catalogue.get().unwrap().group.machine().catalogue.apply(command);
+        assert!(!matches!(answer, Answer::Denied(_)), "{answer:?}");
+    }
+
+    fn delete(node: &Inner, name: &str) {
+        apply(node, Command::DeleteQueue { virtual_host: "/".into(), name: name.into(), id: None });
+    }
+
+    /// A node without queues, which leads the shard that the next one goes to.
+    async fn without_queues() -> Arc<Inner> {
+        let (node, ..) = leader().await;
+        delete(&node, "q");
+        node
+    }
+
+    /// Declares the topic `life` with one partition, which keeps so many bytes.
+    fn declare_life(node: &Inner, bytes: u64) {
+        let log = TopicLogSpec { partitions: NonZeroU32::MIN, retention: Retention { age: None, bytes: Some(bytes) } };
+        let topic = TopicSpec::of("life", ExchangeKind::Topic, Vec::new());
+        apply(node, Command::DeclareTopicWithLog { topic, empty: Vec::new(), log });
+    }
+
+    /// The first partition of that topic, as a client declares it to keep so many bytes.
+    fn partition(bytes: u64) -> QueueDeclaration {
+        let (name, log) = (QueueName::new("life-0").unwrap(), Some(LogDeclaration { age: None, bytes: Some(bytes) }));
+        QueueDeclaration { name, durable: true, exclusive: false, auto_delete: false, mirrors: None, log }
+    }
+
+    #[tokio::test]
+    async fn a_partition_is_declared_as_before_its_topic_changed_the_retention() {
+        // Nobody leads the catalogue: nothing is to be asked of it.
+        let node = without_queues().await;
+        let session = session_at(&node);
+        declare_life(&node, 1);
+        declare_life(&node, 2);
+        session.declare_queue(partition(1)).await.unwrap();
+        let aged = Some(LogDeclaration { age: Some(Duration::from_secs(1)), bytes: None });
+        session.declare_queue(QueueDeclaration { log: aged, ..partition(1) }).await.unwrap();
+        let (virtual_host, name, owner_uid) = ("/".into(), "life".into(), "o".into());
+        apply(&node, Command::RemoveTopic { virtual_host, name, owner_uid, delete: false });
+        session.declare_queue(partition(1)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_partition_that_a_node_has_not_heard_of_is_declared_with_any_retention() {
+        let node = without_queues().await;
+        lead_catalogue(&node).await;
+        let session = session_at(&node);
+        let mut declaring = pin!(session.declare_queue(partition(1)));
+        assert!(declaring.as_mut().now_or_never().is_none(), "it waits for the catalogue");
+        declare_life(&node, 2);
+        declaring.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_partition_is_no_other_queue_and_a_log_that_a_client_made_has_its_retention_compared() {
+        let node = without_queues().await;
+        lead_catalogue(&node).await;
+        let session = session_at(&node);
+        declare_life(&node, 2);
+        let refused = session.declare_queue(QueueDeclaration { log: None, ..partition(2) }).await;
+        assert!(matches!(refused, Err(Refusal::Inequivalent { argument: "x-queue-type", .. })), "{refused:?}");
+        // One that a client has made anew, and one beyond the partitions.
+        delete(&node, "life-0");
+        for (name, bytes) in [("life-0", 3), ("life-1", 2)] {
+            let retention = Retention { age: None, bytes: Some(bytes) };
+            apply(&node, Command::DeclareLog { virtual_host: "/".into(), name: name.into(), mirrors: None, retention });
+            let other = QueueDeclaration { name: QueueName::new(name).unwrap(), ..partition(1) };
+            let refused = session.declare_queue(other).await;
+            assert!(matches!(refused, Err(Refusal::Inequivalent { .. })), "{name}: {refused:?}");
+        }
     }
 }

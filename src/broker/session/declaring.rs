@@ -47,6 +47,8 @@ impl Session {
                         sleep(ASK_AGAIN).await;
                     }
                 }
+                // This node had not heard of the partition when it looked, and has now.
+                Err(Refusal::Inequivalent { .. }) if Instant::now() < until && self.is_partition(&queue)? => {}
                 // One that went with its last consumer is in the catalogue a little longer: its shard knows.
                 Err(refusal @ Refusal::Inequivalent { .. }) => {
                     let stays = self.known_queue(&name).is_ok_and(|(record, _)| !record.auto_delete);
@@ -101,7 +103,7 @@ impl Session {
             Err(refusal) => return Err(refusal),
         };
         if let Some((record, place)) = &current
-            && self.log(place.id)? == queue.log.map(Retention::of)
+            && (self.log(place.id)? == queue.log.map(Retention::of) || self.is_partition(queue)?)
             && record.durable == queue.durable
             && record.auto_delete == queue.auto_delete
             && record.exclusive.is_some() == queue.exclusive
@@ -122,6 +124,13 @@ impl Session {
             }
         }
         self.make_queue(name, queue).await
+    }
+
+    /// Whether a log is declared that is there as a partition, with its topic's retention. That is not compared: the topic may
+    /// have changed it, and libraries that recover declare what they did at first.
+    fn is_partition(&self, queue: &QueueDeclaration) -> Result<bool, Refusal> {
+        let (host, name) = (self.host.as_str(), queue.name.as_str());
+        self.node.catalogue(|catalogue| queue.log.is_some() && catalogue.keeps_as_its_topic(host, name))
     }
 
     /// The queue that is there, for who declares it: what is published to it next does not go with a consumer that is lost.

@@ -17,6 +17,10 @@ const NOT_LOOKED_AT: &str =
 const BINDINGS_OF_TOPICS: &str = "bindings: where a Topic has both the exchange and the queue, it removes those whose keys are \
                                   not in its `routingKeys`, and the queue gets no more by them; name every key there\n";
 
+/// A partition is declared with any retention, and over AMQP nothing tells which one it has.
+const STREAMS_OF_TOPICS: &str = "streams: one that is there as a partition keeps the `retention` of its Topic, whatever it had in \
+                                 RabbitMQ; compare the two\n";
+
 /// A queue whose messages were moved.
 #[derive(Debug)]
 pub(super) struct Row {
@@ -67,14 +71,16 @@ pub(super) fn plan(plan: &Plan) -> String {
 /// What is not carried over, or may not stay.
 pub(super) fn left(plan: &Plan) -> String {
     let of_bindings = if plan.bindings.is_empty() { "" } else { BINDINGS_OF_TOPICS };
+    let mut kinds = plan.queues.iter().filter_map(|queue| queue.arguments.get("x-queue-type")?.as_str());
+    let of_streams = if kinds.any(|kind| kind == "stream") { STREAMS_OF_TOPICS } else { "" };
     if plan.left.is_empty() {
-        return format!("nothing was found that is not carried over\n{NOT_LOOKED_AT}{of_bindings}");
+        return format!("nothing was found that is not carried over\n{NOT_LOOKED_AT}{of_bindings}{of_streams}");
     }
     let mut table = Table::new(["KIND", "NAME", "WHY"]);
     for Left { kind, name, why } in &plan.left {
         table.row([(*kind).to_owned(), name.clone(), why.clone()]);
     }
-    format!("not carried over:\n{table}{NOT_LOOKED_AT}{of_bindings}")
+    format!("not carried over:\n{table}{NOT_LOOKED_AT}{of_bindings}{of_streams}")
 }
 
 /// The queues, and what is to be known of each.
@@ -194,7 +200,10 @@ pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ctl::import::{plan::NewBinding, state::Move};
+    use crate::ctl::import::{
+        plan::{NewBinding, NewQueue},
+        state::Move,
+    };
 
     fn row(verified: Option<&str>) -> Row {
         let of = Move::new("rabbit".to_owned(), "ferry".to_owned(), false);
@@ -222,6 +231,23 @@ mod tests {
         bound.leave("queue", "q", "exclusive");
         assert!(left(&bound).contains("`routingKeys`"));
         assert!(!left(&Plan::default()).contains("`routingKeys`"));
+    }
+
+    #[test]
+    fn where_streams_are_made_it_is_said_that_a_topic_may_keep_less() {
+        for kind in ["stream", "quorum"] {
+            let queue = NewQueue {
+                name: "life-0".into(),
+                durable: true,
+                arguments: [("x-queue-type".to_owned(), serde_json::Value::from(kind))].into_iter().collect(),
+                has_messages: false,
+                is_quorum: false,
+                mean_bytes: 0,
+                delivery_limit: None,
+            };
+            let told = left(&Plan { queues: vec![queue], ..Plan::default() });
+            assert_eq!(told.contains("`retention`"), kind == "stream", "{told}");
+        }
     }
 
     #[test]
