@@ -11,6 +11,8 @@ use crate::{catalogue::Restoration, identity::formed_as, node::is_only_overdue};
 
 /// How long other folders are looked at. Credentials may be good only for the one that is named.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
+/// The most folders that one sentence names. Each rehearsal under that name may have left one.
+const MOST_NAMED: usize = 5;
 /// How the sentences begin. The catalogue keeps them among what is missing, and they are known by this.
 const EARLIER: &str = "an earlier cluster of that name may have more";
 const LATER: &str = "a later cluster of that name is passed over";
@@ -26,22 +28,32 @@ pub(super) async fn tell_of_named(found: &mut Found, named: &Archive) {
 /// Adds what is to be told where one of these folders was taken, of which the newest is the first.
 pub(super) async fn tell_of_taken(found: &mut Found, target: &RestoreTarget, folders: &[Folder], taken: usize) {
     let Some((later, [own, earlier @ ..])) = folders.split_at_checked(taken) else { return };
-    let sentence = match (target, &found.made_of) {
-        // Who names a backup has chosen.
-        (RestoreTarget::Backup(_), _) => None,
-        (_, Some(made_of)) => restored_in_part(&own.1, made_of, earlier),
-        (_, None) => if_known(began_empty(own, earlier)).await,
-    };
-    tell(found, sentence);
+    // Who names a backup has chosen.
+    if !matches!(target, RestoreTarget::Backup(_)) {
+        // One that was found on its volumes began with the first of its folders.
+        let first = earlier.iter().rposition(|other| is_same_cluster(own, other));
+        let (since, before) = earlier.split_at(first.map_or(0, |first| first + 1));
+        let sentences = match &found.made_of {
+            Some(made_of) => restored_in_part(&own.1, made_of, earlier),
+            None => Vec::from_iter(if_known(began_empty(&own.1, before)).await),
+        };
+        tell(found, sentences);
+        let sentence = if_known(came_between(own, since)).await;
+        tell(found, sentence);
+    }
     let sentence = if_known(passed_over(later)).await;
     tell(found, sentence);
 }
 
-fn tell(found: &mut Found, sentence: Option<String>) {
-    if let Some(sentence) = sentence {
+fn is_same_cluster((one, _): &Folder, (other, _): &Folder) -> bool {
+    formed_as(&one.cluster_id) == formed_as(&other.cluster_id)
+}
+
+fn tell(found: &mut Found, sentences: impl IntoIterator<Item = String>) {
+    for (place, sentence) in sentences.into_iter().enumerate() {
         tracing::warn!("{sentence}");
         // A status has only the first few.
-        found.restoration.missing.insert(0, sentence);
+        found.restoration.missing.insert(place, sentence);
     }
 }
 
@@ -86,19 +98,30 @@ async fn passed_over(later: &[Folder]) -> Result<Option<String>, ArchiveError> {
 }
 
 /// Tells of an earlier cluster, where this one was made of nothing.
-async fn began_empty((record, archive): &Folder, earlier: &[Folder]) -> Result<Option<String>, ArchiveError> {
-    // One that was found on its volumes began with the first of its folders.
-    let first = earlier.iter().rposition(|(other, _)| formed_as(&other.cluster_id) == formed_as(&record.cluster_id));
-    let before = earlier.get(first.map_or(0, |first| first + 1)..).unwrap_or_default();
+async fn began_empty(archive: &Archive, before: &[Folder]) -> Result<Option<String>, ArchiveError> {
     let Some(other) = first_with_shards(before).await? else { return Ok(None) };
     Ok(Some(earlier_has_more(archive, "began empty after", other)))
 }
 
+/// Tells of other clusters that have had the name since this one's first folder. Not only of the last: that may be a mistake, and
+/// the one before it may have served for weeks.
+async fn came_between(own: &Folder, since: &[Folder]) -> Result<Option<String>, ArchiveError> {
+    let mut others = Vec::new();
+    for other in since {
+        // A restore that never got to its end has archived nothing.
+        if others.len() < MOST_NAMED && !is_same_cluster(own, other) && !other.1.groups().await?.is_empty() {
+            others.push(other.1.cluster());
+        }
+    }
+    let how = "went on with the volumes of a cluster from before, and has nothing that was confirmed by";
+    Ok((!others.is_empty()).then(|| earlier_has_more(&own.1, how, &others.join(" or "))))
+}
+
 /// Tells of an earlier cluster, where this one was made of less than all of that.
-fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]) -> Option<String> {
+fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]) -> Vec<String> {
     // Who tries again with a source of another name does not come to this folder.
     if !earlier.iter().any(|(_, other)| other.cluster() == made_of.cluster) {
-        return None;
+        return Vec::new();
     }
     let is_loss = |told: &String| !(is_only_overdue(told) || told.starts_with(EARLIER) || told.starts_with(LATER));
     let how = if made_of.missing.iter().any(is_loss) {
@@ -107,9 +130,9 @@ fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]
         format!("was itself made only of {} in", made_of.what)
     } else {
         // It has all of a folder that lacked something.
-        return made_of.missing.iter().find(|told| told.starts_with(EARLIER)).cloned();
+        return made_of.missing.iter().filter(|told| told.starts_with(EARLIER)).cloned().collect();
     };
-    Some(earlier_has_more(archive, &how, &made_of.cluster))
+    vec![earlier_has_more(archive, &how, &made_of.cluster)]
 }
 
 fn earlier_has_more(archive: &Archive, how: &str, earlier: &str) -> String {
@@ -211,7 +234,56 @@ mod tests {
         // The first one is found on its volumes, and goes on.
         began(2000, &third, first.cluster()).await;
         formed_at(10, &third).await;
-        assert_eq!(told(&all, RestoreTarget::Latest).await, "");
+        let said = told(&all, RestoreTarget::Latest).await;
+        assert!(!said.contains("began empty") && said.contains("confirmed by shop/orders/2;"), "{said}");
+    }
+
+    #[tokio::test]
+    async fn clusters_between_two_folders_of_the_one_that_is_taken_are_told_of_at_every_attempt() {
+        for was_restored in [false, true] {
+            let directory = TempDir::new().unwrap();
+            let first = archive_in(&directory);
+            let folder = |uid: u32| first.of(&format!("shop/orders/{uid}"));
+            let all = first.of("shop/orders");
+            formed_at(5, &folder(0)).await;
+            let origin = found_in(&all, RestoreTarget::Time(7)).await;
+            let archived_from = async |began_at: u64, archive: &Archive| {
+                began(began_at, archive, first.cluster()).await;
+                match was_restored {
+                    true => restored_at(10, archive, origin.clone()).await,
+                    false => formed_at(10, archive).await,
+                }
+            };
+            archived_from(10, &first).await;
+            // One is restored elsewhere, and serves; another one begins empty; then the volumes of the first are found.
+            restored_at(1000, &folder(2), found_in(&all, RestoreTarget::Latest).await).await;
+            formed_at(2000, &folder(3)).await;
+            archived_from(3000, &folder(4)).await;
+            let said = told(&all, RestoreTarget::Latest).await;
+            let [between, before] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
+            assert!(between.contains("confirmed by shop/orders/3 or shop/orders/2;"), "{said}");
+            assert!(before.contains("shop/orders/0;"), "{said}");
+            assert_eq!(told(&all, RestoreTarget::Time(4000)).await, said);
+            assert_eq!(told(&folder(4), RestoreTarget::Latest).await, "", "who names it has chosen");
+            restored_at(5000, &folder(5), found_in(&all, RestoreTarget::Latest).await).await;
+            assert_eq!(told(&all, RestoreTarget::Latest).await, said);
+        }
+    }
+
+    #[tokio::test]
+    async fn neither_a_restore_that_archived_nothing_nor_a_folder_of_its_own_comes_between() {
+        let directory = TempDir::new().unwrap();
+        let first = archive_in(&directory);
+        let folder = |uid: u32| first.of(&format!("shop/orders/{uid}"));
+        formed_at(10, &first).await;
+        folder(2).note_removal("nightly", "uid").await.unwrap();
+        began(1000, &folder(3), "without shards").await;
+        for (uid, began_at) in [(4, 2000), (5, 3000)] {
+            began(began_at, &folder(uid), first.cluster()).await;
+            formed_at(10, &folder(uid)).await;
+        }
+        let restoration = found_in(&first.of("shop/orders"), RestoreTarget::Latest).await.restoration;
+        assert!(restoration.cluster == "shop/orders/5" && restoration.missing.is_empty(), "{restoration:?}");
     }
 
     #[tokio::test]
