@@ -160,9 +160,7 @@ pub(crate) fn lost_volume(cluster: &Cluster, observed: &Observed, now: Timestamp
     if let Some(decided) = unformed::lost_volume(cluster, observed, ordinal) {
         return Some(decided);
     }
-    // Where a stop of all is refused, they run on though none is asked for.
-    let brokers = if cluster.replicas == 0 { observed.pods_to_keep() } else { cluster.replicas };
-    let absent: Vec<String> = (0..brokers)
+    let absent: Vec<String> = (0..cluster.replicas)
         .filter(|other| !observed.lost_volumes.contains_key(other) && !observed.serves(*other))
         .map(|other| names::pod(&cluster.name, other))
         .collect();
@@ -352,9 +350,6 @@ mod tests {
         let mut observed = lost(&[1, 2, 3], &[1, 2]);
         observed.brokers.insert(1, Err("connection refused".to_owned()));
         let decided = lost_volume(&three(), &observed, late);
-        assert!(matches!(decided, Some(LostVolume::Wait { why, .. }) if why.contains("orders-1")));
-        observed.stateful_set = None;
-        let decided = lost_volume(&cluster("{replicas: 0, storage: {size: 1Gi}}"), &observed, late);
         assert!(matches!(decided, Some(LostVolume::Wait { why, .. }) if why.contains("orders-1")));
         let mut observed = lost(&[1, 2, 3], &[1, 2]);
         observed.view = None;

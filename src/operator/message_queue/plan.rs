@@ -21,7 +21,7 @@ use crate::{
         recipe::{self, Recipe},
         restart::{self, Restart},
         scale::{self, Scale, Step},
-        set_aside,
+        set_aside, stopping,
         trial::{self, Trial},
         trouble, unnamed_image,
         update::{Gate, Target, Update, gate},
@@ -210,6 +210,10 @@ pub(crate) fn next(
     let forming = set_aside::heed(cluster, recorded, &answers, forming);
     // What was begun goes on. Volumes grow meanwhile, as while forming waits for anything else.
     let (forming, awaits_room) = match (forming, volumes::no_room_to_form(cluster, observed)) {
+        // Its size and its mirrors would be ones that nobody asked for.
+        (Forming::Record(_), _) if stopping::is_asked_for(cluster, observed) => {
+            (Forming::Wait("no cluster is formed, as replicas is 0".to_owned()), false)
+        }
         (Forming::Record(_), Some(why)) if recorded.is_none() => (Forming::Wait(why), true),
         (forming, _) => (forming, false),
     };

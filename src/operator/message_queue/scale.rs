@@ -97,7 +97,7 @@ pub(crate) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
 /// What follows from who belongs to the cluster, and who is to.
 fn by_members(cluster: &Cluster, observed: &Observed) -> Scale {
     let (wanted, there) = (cluster.replicas, observed.replicas());
-    if wanted == 0 {
+    if stopping::is_asked_for(cluster, observed) {
         return stopping::decide(cluster, observed);
     }
     #[cfg(test)]

@@ -4,13 +4,35 @@ use ferrymq_api::Cluster;
 use kube::ResourceExt;
 
 use crate::{
+    cluster_state::with_recorded_mirrors,
     message_queue::{
         dereference::Observed,
         going_volumes, majority,
-        scale::{Scale, Step, runs_on},
+        scale::{Scale, Step, pods_for, runs_on},
     },
     names::{self, MACHINES_STAY_ANNOTATION},
 };
+
+/// The cluster as it is to run. Where a stop of all is refused, its brokers run on, maybe for days, and all else is to go by them
+/// as if they were asked for.
+pub(super) fn as_it_runs(cluster: Cluster, observed: &Observed) -> Cluster {
+    let pods = if cluster.replicas == 0 { decide(&cluster, observed).replicas } else { 0 };
+    if pods == 0 {
+        return cluster;
+    }
+    // Not those that have left, or have yet to come in: they may never serve, and nothing is to wait for them.
+    let view = observed.current_view().filter(|view| majority::is_catalogue_led(view));
+    let members = view.map_or(pods, |view| pods_for(&view.nodes.iter().map(|node| node.ordinal).collect()));
+    // The default of a spec without brokers is one mirror.
+    let mut running = with_recorded_mirrors(&cluster, observed.resource.as_ref());
+    running.replicas = members.clamp(1, pods);
+    running
+}
+
+/// Whether the spec asks for no broker, though some may [run on](as_it_runs).
+pub(super) fn is_asked_for(cluster: &Cluster, observed: &Observed) -> bool {
+    cluster.replicas == 0 || observed.resource.as_ref().is_some_and(|resource| resource.spec.replicas == 0)
+}
 
 /// How many pods there are to be where none is asked for.
 pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
@@ -65,12 +87,24 @@ fn lost_with_machines(cluster: &Cluster, observed: &Observed, there: u32) -> Opt
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::Phase;
+    use ferrymq_api::{ConditionType, MessageQueueStatus};
+    use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
     use serde_json::json;
 
     use super::*;
     use crate::{
-        fixture::{cluster, resource, rolling},
-        message_queue::scale,
+        fixture::{cluster, node, resource, rolling, settings},
+        message_queue::{
+            act::Done,
+            forming::Forming,
+            machines::{LostVolume, OnLostMachine},
+            plan::{self, Plan},
+            restart::{self, Restart},
+            scale, status_of,
+            update::Gate,
+            validate,
+        },
     };
 
     const NONE: &str = "{replicas: 0, storage: {size: 1Gi}}";
@@ -155,5 +189,91 @@ mod tests {
         observed.brokers.clear();
         observed.pods.clear();
         assert_eq!(stop(&observed).replicas, 3, "all pods are made anew");
+    }
+
+    /// A cluster of three whose stop is refused.
+    fn refused() -> Observed {
+        let mut observed = on_machines();
+        let formation = json!({"clusterId": "c", "time": "2020-01-01T00:00:00Z", "complete": true, "mirrors": 3});
+        observed.resource.as_mut().unwrap().status = serde_json::from_value(json!({"formation": formation})).unwrap();
+        observed
+    }
+
+    fn noon() -> Timestamp {
+        "2026-11-22T12:00:00Z".parse().unwrap()
+    }
+
+    fn checked(observed: &Observed) -> Cluster {
+        validate::check(observed.resource.as_ref().unwrap(), observed).unwrap().cluster
+    }
+
+    /// What a reconcile makes of it.
+    fn look(observed: &Observed) -> (Plan, MessageQueueStatus) {
+        let (resource, cluster) = (observed.resource.as_ref().unwrap(), checked(observed));
+        let plan = plan::next(resource, &cluster, observed, &settings(), noon());
+        let status = status_of(resource, &cluster, observed, &plan, &Done::default());
+        (plan, status)
+    }
+
+    fn says(observed: &Observed, kind: ConditionType) -> Condition {
+        look(observed).1.conditions.into_iter().find(|condition| condition.type_ == kind.as_str()).unwrap()
+    }
+
+    #[test]
+    fn brokers_that_run_on_are_stopped_once_they_may_be() {
+        let mut observed = refused();
+        assert_eq!((checked(&observed).replicas, checked(&observed).mirrors), (3, 3));
+        assert!(matches!(look(&observed).0.scale, Scale { replicas: 3, step: Step::Refused { .. } }));
+        say(&mut observed, "true");
+        assert_eq!(look(&observed).0.scale, Scale { replicas: 0, step: Step::None });
+        assert_eq!(says(&observed, ConditionType::Ready).reason, "ScaledToZero");
+    }
+
+    #[test]
+    fn a_pod_that_runs_on_and_is_no_member_is_not_waited_for() {
+        let mut observed = refused();
+        set_pods(&mut observed, 4);
+        assert_eq!((checked(&observed).replicas, look(&observed).0.scale.replicas), (3, 4));
+        observed.view = None;
+        assert_eq!(checked(&observed).replicas, 4, "it may be one");
+    }
+
+    #[test]
+    fn restarts_and_lost_volumes_wait_for_a_broker_that_is_to_run_on() {
+        let mut observed = Observed { pods: rolling(["old"; 3]).pods, ..refused() };
+        observed.pods.remove(&1);
+        observed.brokers.remove(&1);
+        let decided = restart::decide(&checked(&observed), &observed, Gate::Open, noon());
+        assert!(matches!(&decided, Restart::Wait(why) if why.contains("orders-1 must serve")), "{decided:?}");
+        let lost = OnLostMachine { hosts: vec!["worker-2".to_owned()], waiting_since: Timestamp::UNIX_EPOCH };
+        observed.lost_volumes.insert(2, lost);
+        let decided = look(&observed).0.lost_volume;
+        assert!(matches!(decided, Some(LostVolume::Wait { why, .. }) if why.contains("orders-1")));
+    }
+
+    #[test]
+    fn what_fails_while_brokers_run_on_is_told_beside_the_refusal() {
+        let mut observed = refused();
+        let ready = says(&observed, ConditionType::Ready);
+        assert_eq!((ready.status.as_str(), ready.reason.as_str()), ("False", "ScaleDownRefused"));
+        observed.claims.get_mut(&0).unwrap().metadata.deletion_timestamp =
+            serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
+        assert_eq!(says(&observed, ConditionType::StorageReady).reason, "VolumeGoing");
+        observed.brokers.insert(1, Err("connection refused".to_owned()));
+        let Condition { reason, message, .. } = says(&observed, ConditionType::Ready);
+        assert_eq!(reason, "ReplicasBehind");
+        assert!(message.contains("machines-stay=true") && message.contains("2 of 3 brokers serve"), "{message}");
+    }
+
+    #[test]
+    fn empty_brokers_that_run_on_have_lost_their_cluster_or_form_none() {
+        let brokers = (0..3).map(|ordinal| (ordinal, Ok(node(ordinal, Phase::Unformed, None)))).collect();
+        let mut observed = Observed { brokers, view: None, ..refused() };
+        let Condition { reason, message, .. } = says(&observed, ConditionType::Stalled);
+        assert_eq!(reason, "DataLost");
+        assert!(message.contains("machines-stay=true"), "{message}");
+        observed.resource.as_mut().unwrap().status = None;
+        let forming = look(&observed).0.forming;
+        assert!(matches!(&forming, Forming::Wait(why) if why.contains("replicas is 0")), "{forming:?}");
     }
 }

@@ -6,7 +6,7 @@ use ferrymq_api::{Cluster, GROUP, InvalidResource, MessageQueue, Reason};
 use kube::{ResourceExt, api::DynamicObject};
 
 use crate::{
-    message_queue::{dereference::Observed, trouble::Trouble},
+    message_queue::{dereference::Observed, stopping, trouble::Trouble},
     names::CLUSTER_LABEL,
     objects::{Kind, controller},
 };
@@ -40,6 +40,7 @@ impl Obstacle {
 /// A resource for which something can be done.
 #[derive(Debug)]
 pub(crate) struct Checked {
+    /// With the brokers that [are to run](stopping::as_it_runs).
     pub(crate) cluster: Cluster,
     /// Objects of names that the cluster needs and that are somebody else's: they are not written.
     pub(crate) withheld: BTreeMap<(Kind, String), Obstacle>,
@@ -48,7 +49,7 @@ pub(crate) struct Checked {
 /// Checks all that is needed. A cluster that is there is looked after though somebody else has a name of it, unless it is that
 /// of the StatefulSet, whose pods would be taken for brokers.
 pub(crate) fn check(resource: &MessageQueue, observed: &Observed) -> Result<Checked, Obstacle> {
-    let cluster = Cluster::check(resource)?;
+    let cluster = stopping::as_it_runs(Cluster::check(resource)?, observed);
     let formation = resource.status.as_ref().and_then(|status| status.formation.as_ref());
     let is_there = formation.is_some_and(|formation| formation.complete);
     let mut withheld = BTreeMap::new();

@@ -17,7 +17,7 @@ use crate::{
         plan::Plan,
         restart,
         scale::{self, Step},
-        scrubbing, shrink,
+        scrubbing, shrink, stopping,
         trouble::{self, Trouble},
         update::{Gate, Update},
         volumes,
@@ -60,6 +60,7 @@ pub(crate) fn judge(
     let storage = with_fault(storage(cluster, plan, done, observed, &of_claims), cluster, observed);
     let storage = with_filling(storage, cluster, observed);
     let ready = ready(cluster, observed, plan, done, &troubles, &replication);
+    let ready = with_refused_stop(ready, cluster, observed, plan);
     let certificates = certificates(plan);
     let exposed = endpoints::judge(&plan.as_led_to(cluster), observed, plan.scale.replicas);
     let of_archives = archive_claims::trouble(cluster, plan.kept.as_ref(), observed).or(awaited_claim);
@@ -87,9 +88,6 @@ fn ready(
         _ => {}
     }
     if cluster.replicas == 0 {
-        if let Some(why) = scale_refused(plan, done) {
-            return not(Reason::ScaleDownRefused, why);
-        }
         let so_long = if observed.volumes_on_machines { " as long as their machines stay" } else { "" };
         let message = format!("no broker runs, as replicas is 0; the volumes keep what they hold{so_long}");
         return verdict(ConditionType::Ready, true, Reason::ScaledToZero, message);
@@ -153,6 +151,17 @@ fn ready(
     }
     let brokers = if count == 1 { "1 broker serves".to_owned() } else { format!("{count} brokers serve") };
     verdict(ConditionType::Ready, true, Reason::AllServing, format!("{brokers}, every shard is in sync"))
+}
+
+/// Brokers that run on are judged as ever, and that hides no refusal to stop them: a recovery begins with that stop.
+fn with_refused_stop(ready: Verdict, cluster: &Cluster, observed: &Observed, plan: &Plan) -> Verdict {
+    match &plan.scale.step {
+        Step::Refused { why, .. } if stopping::is_asked_for(cluster, observed) => match ready.status {
+            Some(true) => verdict(ready.kind, false, Reason::ScaleDownRefused, why.clone()),
+            _ => Verdict { message: format!("{why}; besides, {}", ready.message), ..ready },
+        },
+        _ => ready,
+    }
 }
 
 /// Whether any broker serves. Its time is the one record of how long none has that outlasts pods and operators.
