@@ -152,7 +152,7 @@ pub(crate) fn next(
     let runs = live.is_some() || !observed.pods.is_empty() || recorded.is_some_and(|recorded| recorded.complete);
     let before = Recipe::read(cluster, observed).filter(|_| runs);
     let listeners = recipe::listeners(cluster, before.as_ref(), observed);
-    let overdue = is_overdue(resource, now);
+    let overdue = is_overdue(resource, now) && !stopping::was_only_refused(resource);
     // Before there is a cluster no broker has served with anything.
     let formed = recorded.is_some_and(|recorded| recorded.complete);
     // One time for what is held and for what is said of it.

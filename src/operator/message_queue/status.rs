@@ -19,6 +19,7 @@ use crate::{
         dereference::Observed,
         endpoints,
         plan::Plan,
+        stopping,
         trouble::Trouble,
         update::{Gate, Update},
         verdict::{self, Verdict, judge},
@@ -64,7 +65,12 @@ pub(crate) fn of(
             .into_iter()
             .map(|verdict| {
                 let Verdict { kind, status, reason, message } = verdict;
-                condition(&before.conditions, kind, status, reason, message, resource.metadata.generation)
+                // The time of `Ready` says how long brokers have been away, and the days of a refused stop are not of that.
+                let is_anew = kind == ConditionType::Ready
+                    && reason != Reason::ScaleDownRefused
+                    && stopping::was_only_refused(resource);
+                let dated: &[_] = if is_anew { &[] } else { before.conditions.as_slice() };
+                condition(dated, kind, status, reason, message, resource.metadata.generation)
             })
             .collect(),
     }

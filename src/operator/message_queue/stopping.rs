@@ -1,6 +1,6 @@
 //! Whether all brokers are stopped where `replicas` is 0: not where their volumes would not outlast that. Pure.
 
-use ferrymq_api::Cluster;
+use ferrymq_api::{Cluster, ConditionType, MessageQueue, Reason};
 use kube::ResourceExt;
 
 use crate::{
@@ -32,6 +32,12 @@ pub(super) fn as_it_runs(cluster: Cluster, observed: &Observed) -> Cluster {
 /// Whether the spec asks for no broker, though some may [run on](as_it_runs).
 pub(super) fn is_asked_for(cluster: &Cluster, observed: &Observed) -> bool {
     cluster.replicas == 0 || observed.resource.as_ref().is_some_and(|resource| resource.spec.replicas == 0)
+}
+
+/// Whether `Ready` was False only as a stop was refused: no broker was away meanwhile.
+pub(super) fn was_only_refused(resource: &MessageQueue) -> bool {
+    let mut conditions = resource.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|it| it.type_ == ConditionType::Ready.as_str() && it.reason == Reason::ScaleDownRefused.as_str())
 }
 
 /// How many pods there are to be where none is asked for.
@@ -88,7 +94,7 @@ fn lost_with_machines(cluster: &Cluster, observed: &Observed, there: u32) -> Opt
 #[cfg(test)]
 mod tests {
     use ferrymq_admin_api::Phase;
-    use ferrymq_api::{ConditionType, MessageQueueStatus};
+    use ferrymq_api::MessageQueueStatus;
     use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
     use serde_json::json;
 
@@ -275,5 +281,17 @@ mod tests {
         observed.resource.as_mut().unwrap().status = None;
         let forming = look(&observed).0.forming;
         assert!(matches!(&forming, Forming::Wait(why) if why.contains("replicas is 0")), "{forming:?}");
+    }
+
+    #[test]
+    fn the_days_of_a_refusal_are_no_outage() {
+        let mut observed = refused();
+        let since = serde_json::from_value(json!("2020-01-01T00:00:00Z")).unwrap();
+        let ready = Condition { last_transition_time: since, ..says(&observed, ConditionType::Ready) };
+        observed.resource.as_mut().unwrap().status.as_mut().unwrap().conditions = vec![ready.clone()];
+        assert!(!look(&observed).0.overdue);
+        assert_eq!(says(&observed, ConditionType::Ready), ready);
+        observed.brokers.insert(1, Err("connection refused".to_owned()));
+        assert_ne!(says(&observed, ConditionType::Ready).last_transition_time, ready.last_transition_time);
     }
 }
