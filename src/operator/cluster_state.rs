@@ -149,7 +149,7 @@ fn state_of(cluster: Watched<MessageQueue>) -> (ClusterState, Option<Arc<Message
     }
     let state = match cluster.status.as_ref().and_then(|status| status.formation.as_ref()) {
         Some(formation) if formation.complete => ClusterState::Formed(Formed {
-            brokers: u32::try_from(cluster.spec.replicas).unwrap_or_default(),
+            brokers: brokers_to_run(&cluster),
             mirrors: formation.mirrors,
             paused: cluster.spec.paused,
         }),
@@ -172,6 +172,22 @@ fn may_have_brokers(status: &MessageQueueStatus) -> bool {
     status.ready_replicas > 0 || (status.replicas > 0 && is_kept)
 }
 
+/// How many brokers are to run, for who has only the resource. Where it asks for none and that is refused, its status lists them.
+pub(crate) fn brokers_to_run(resource: &MessageQueue) -> u32 {
+    let listed = resource.status.as_ref().map_or(0, |status| status.nodes.len());
+    match resource.spec.replicas {
+        0 => u32::try_from(listed).unwrap_or_default(),
+        asked => u32::try_from(asked).unwrap_or_default(),
+    }
+}
+
+/// A cluster with the brokers that are to run, and the mirrors that it has.
+pub(crate) fn as_recorded(cluster: &Cluster, resource: &MessageQueue) -> Cluster {
+    let mut cluster = with_recorded_mirrors(cluster, Some(resource));
+    cluster.replicas = brokers_to_run(resource);
+    cluster
+}
+
 /// A cluster with the mirrors that its status has recorded, where it has: its spec may say others.
 pub(crate) fn with_recorded_mirrors(cluster: &Cluster, resource: Option<&MessageQueue>) -> Cluster {
     let recorded = resource.and_then(|resource| resource.status.as_ref()?.formation.as_ref()?.mirrors);
@@ -189,4 +205,24 @@ pub(crate) async fn is_namespace_going(name: &str, context: &Context) -> Result<
 pub(crate) async fn namespace(name: &str, client: &Client) -> Result<Option<Namespace>, ReconcileError> {
     let namespace = Api::<Namespace>::all(client.clone()).get_opt(name).await;
     namespace.map_err(|source| ReconcileError::Read { what: format!("Namespace {name}"), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::{cluster, formed, resource};
+
+    #[test]
+    fn brokers_that_run_on_though_none_is_asked_for_count_for_topics_and_verifications() {
+        let none = "{replicas: 0, storage: {size: 1Gi}}";
+        let mut resource = resource(none);
+        assert_eq!(brokers_to_run(&resource), 0);
+        let nodes = [0, 1, 2].map(|ordinal| json!({"name": format!("orders-{ordinal}"), "state": "Serving"}));
+        let formation = json!({"clusterId": "c", "time": "2026-11-22T12:00:00Z", "complete": true, "mirrors": 3});
+        resource.status = serde_json::from_value(json!({"formation": formation, "nodes": nodes})).unwrap();
+        assert_eq!(as_recorded(&cluster(none), &resource).replicas, 3);
+        assert_eq!(state_of(Watched::Readable(Arc::new(resource))).0, formed());
+    }
 }

@@ -138,7 +138,7 @@ async fn begin(api: &Api<Pod>, resource: &Backup, context: &Context) -> Result<(
         Ok(cluster) if cluster.paused => {
             return waits("the cluster is paused: nothing is begun until it is not".into());
         }
-        Ok(cluster) => cluster_state::with_recorded_mirrors(&cluster, Some(&*of)),
+        Ok(cluster) => cluster_state::as_recorded(&cluster, &of),
         Err(invalid) => return waits(invalid.to_string()),
     };
     let image = cluster.pods.image.clone().unwrap_or_else(|| context.settings.broker_image.clone());

@@ -12,7 +12,10 @@ use kube::{Resource, ResourceExt};
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder, metrics::MetricType};
 
 use super::Stores;
-use crate::watched::{Resources, resources};
+use crate::{
+    cluster_state::brokers_to_run,
+    watched::{Resources, resources},
+};
 
 /// What the watches know, once this operator leads.
 #[derive(Clone)]
@@ -35,9 +38,8 @@ impl Collector for Clusters {
         let mut clusters: Vec<_> = stores.iter().flat_map(|stores| stores.clusters.state()).collect();
         clusters.sort_by_cached_key(|cluster| key_of(cluster));
         write_conditions(&mut encoder, &clusters)?;
-        gauge(&mut encoder, "cluster_brokers", "Brokers that a MessageQueue asks for.", &clusters, |cluster| {
-            i64::from(cluster.spec.replicas)
-        })?;
+        let help = "Brokers that a MessageQueue asks for, or that run on as their stop is refused.";
+        gauge(&mut encoder, "cluster_brokers", help, &clusters, |cluster| brokers_to_run(cluster).into())?;
         gauge(
             &mut encoder,
             "cluster_brokers_ready",
@@ -131,8 +133,12 @@ pub(super) fn sample() -> Stores {
     Stores { clusters: store(CLUSTER), topics: store(TOPIC), users: store(USER), backups: resources().0 }
 }
 
-const CLUSTER: &str = r#"{"metadata": {"name": "orders", "namespace": "shop"}, "spec": {"storage": {"size": "1Gi"}},
-    "status": {"readyReplicas": 2, "conditions": [{"type": "Ready", "status": "False", "reason": "ReplicasBehind",
+/// Its stop is refused, and one of its three brokers fails.
+const CLUSTER: &str = r#"{"metadata": {"name": "orders", "namespace": "shop"},
+    "spec": {"replicas": 0, "storage": {"size": "1Gi"}},
+    "status": {"nodes": [{"name": "orders-0", "state": "Serving"}, {"name": "orders-1", "state": "Serving"},
+        {"name": "orders-2", "state": "Silent"}],
+        "readyReplicas": 2, "conditions": [{"type": "Ready", "status": "False", "reason": "ReplicasBehind",
         "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]}}"#;
 const TOPIC: &str = r#"{"metadata": {"name": "order-created", "namespace": "shop"}, "spec": {"cluster": "orders"}}"#;
 const USER: &str = r#"{"metadata": {"name": "alice", "namespace": "shop"}, "spec": {"cluster": "orders"}}"#;
