@@ -7,9 +7,9 @@ use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 use tokio::time::timeout;
 
 use super::{ALL_THAT_IS_ARCHIVED, Found, RestoreTarget};
-use crate::{catalogue::Restoration, identity::formed_as, node::is_only_overdue};
+use crate::{archiving::read_to_restore, catalogue::Restoration, identity::formed_as, node::is_only_overdue};
 
-/// How long other folders are looked at. Credentials may be good only for the one that is named.
+/// How long later folders are looked at. Credentials may be good only for the one that is named.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
 /// The most folders that one sentence names. Each rehearsal under that name may have left one.
 const MOST_NAMED: usize = 5;
@@ -35,10 +35,10 @@ pub(super) async fn tell_of_taken(found: &mut Found, target: &RestoreTarget, fol
         let (since, before) = earlier.split_at(first.map_or(0, |first| first + 1));
         let sentences = match &found.made_of {
             Some(made_of) => restored_in_part(&own.1, made_of, earlier),
-            None => Vec::from_iter(if_known(began_empty(&own.1, before)).await),
+            None => Vec::from_iter(began_empty(&own.1, before).await),
         };
         tell(found, sentences);
-        let sentence = if_known(came_between(own, since)).await;
+        let sentence = came_between(own, since).await;
         tell(found, sentence);
     }
     let sentence = if_known(passed_over(later)).await;
@@ -98,23 +98,39 @@ async fn passed_over(later: &[Folder]) -> Result<Option<String>, ArchiveError> {
 }
 
 /// Tells of an earlier cluster, where this one was made of nothing.
-async fn began_empty(archive: &Archive, before: &[Folder]) -> Result<Option<String>, ArchiveError> {
-    let Some(other) = first_with_shards(before).await? else { return Ok(None) };
-    Ok(Some(earlier_has_more(archive, "began empty after", other)))
+async fn began_empty(archive: &Archive, before: &[Folder]) -> Option<String> {
+    for (_, other) in before {
+        if let Some(other) = name_unless_empty(other).await {
+            return Some(earlier_has_more(archive, "began empty after", &other));
+        }
+    }
+    None
 }
 
 /// Tells of other clusters that have had the name since this one's first folder. Not only of the last: that may be a mistake, and
 /// the one before it may have served for weeks.
-async fn came_between(own: &Folder, since: &[Folder]) -> Result<Option<String>, ArchiveError> {
+async fn came_between(own: &Folder, since: &[Folder]) -> Option<String> {
     let mut others = Vec::new();
     for other in since {
-        // A restore that never got to its end has archived nothing.
-        if others.len() < MOST_NAMED && !is_same_cluster(own, other) && !other.1.groups().await?.is_empty() {
-            others.push(other.1.cluster());
+        if others.len() < MOST_NAMED && !is_same_cluster(own, other) {
+            others.extend(name_unless_empty(&other.1).await);
         }
     }
     let how = "went on with the volumes of a cluster from before, and has nothing that was confirmed by";
-    Ok((!others.is_empty()).then(|| earlier_has_more(&own.1, how, &others.join(" or "))))
+    (!others.is_empty()).then(|| earlier_has_more(&own.1, how, &others.join(" or ")))
+}
+
+/// What a sentence calls an earlier folder; none where that has no shards, as after a restore that never got to its end. One that
+/// cannot be listed is named too: nothing else would tell of what it has.
+async fn name_unless_empty(archive: &Archive) -> Option<String> {
+    let folder = archive.cluster();
+    match read_to_restore(|| archive.groups()).await {
+        Ok(groups) => (!groups.is_empty()).then(|| folder.to_owned()),
+        Err(error) => {
+            tracing::warn!(folder, %error, "it is not known whether an earlier cluster of that name has archived anything");
+            Some(format!("{folder} (it cannot be listed: whether it has anything is not known)"))
+        }
+    }
 }
 
 /// Tells of an earlier cluster, where this one was made of less than all of that.
@@ -267,6 +283,44 @@ mod tests {
             assert_eq!(told(&folder(4), RestoreTarget::Latest).await, "", "who names it has chosen");
             restored_at(5000, &folder(5), found_in(&all, RestoreTarget::Latest).await).await;
             assert_eq!(told(&all, RestoreTarget::Latest).await, said);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_earlier_folder_is_told_of_though_it_cannot_be_listed_for_a_while_or_at_all() {
+        let directory = TempDir::new().unwrap();
+        let first = archive_in(&directory);
+        let folder = |uid: u32| first.of(&format!("shop/orders/{uid}"));
+        // 1 began empty after 0, and goes on in 3 after 2 has served.
+        began(2000, &folder(3), first.cluster()).await;
+        let mut folders = Vec::new();
+        for (uid, time) in [(3, 10), (2, 1000), (1, 10), (0, 5)] {
+            let archive = folder(uid);
+            formed_at(time, &archive).await;
+            folders.push((archive.cluster_record().await.unwrap(), archive));
+        }
+        let mut found = found_in(&first.of("shop/orders"), RestoreTarget::Latest).await;
+        let all = std::mem::take(&mut found.restoration.missing);
+        assert_eq!(all.len(), 2, "{all:?}");
+        tokio::time::pause();
+        for name in ["shop/orders/0", "shop/orders/2"] {
+            // A link cannot be listed, and is not missing.
+            let (shards, aside) = (directory.path().join(name).join("shards"), directory.path().join("aside"));
+            std::fs::rename(&shards, &aside).unwrap();
+            std::os::unix::fs::symlink(&shards, &shards).unwrap();
+            let (mut for_good, mut for_a_while) = (found.clone(), found.clone());
+            tell_of_taken(&mut for_good, &RestoreTarget::Latest, &folders, 0).await;
+            let unknown = format!("{name} (it cannot be listed: whether it has anything is not known)");
+            let expected: Vec<String> = all.iter().map(|said| said.replace(name, &unknown)).collect();
+            assert_eq!(for_good.restoration.missing, expected);
+            let comes_back = async {
+                tokio::time::sleep(LOOK_WITHIN * 3 / 2).await;
+                std::fs::remove_file(&shards).unwrap();
+                std::fs::rename(&aside, &shards).unwrap();
+            };
+            let telling = tell_of_taken(&mut for_a_while, &RestoreTarget::Latest, &folders, 0);
+            futures::future::join(telling, comes_back).await;
+            assert_eq!(for_a_while.restoration.missing, all);
         }
     }
 
