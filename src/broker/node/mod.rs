@@ -24,6 +24,7 @@
 //! | `receive.rs` | what comes in from other nodes |
 //! | `late.rs` | messages that consumers get later, as there was no memory for them |
 //! | `leaders.rs` | who leads what, and what follows when that changes |
+//! | `leaderless.rs` | what clients are answered while a queue has no leader |
 //! | `memory_alarm.rs` | whether this node takes too much memory for publishers to go on |
 //! | `reach.rs` | with which nodes this one is linked both ways |
 //! | `linkage.rs` | which other nodes are linked with each other, and whether they can do without this one |
@@ -82,6 +83,7 @@ mod held;
 mod inherit;
 mod inner;
 mod late;
+mod leaderless;
 mod leaders;
 mod left_behind;
 mod level;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ferrymq_core::{Kind, QueueDeclaration, QueueName, QueueState, Refusal};
 use ferrymq_queue::QueueId;
+use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::Session;
@@ -139,7 +140,9 @@ impl Session {
         if queue.auto_delete && !queue.exclusive {
             self.node.renew(place).await?;
         }
-        self.state(&queue.name, place).await
+        // Whether one stays that goes with its last consumer, only its leader knows.
+        let counted = self.node.unless_leaderless(place, queue.auto_delete, self.state(&queue.name, place).boxed());
+        Ok(counted.await?.unwrap_or_else(|| QueueState { name: queue.name.clone(), messages: 0, consumers: 0 }))
     }
 
     fn may_be_log(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {
