@@ -21,6 +21,7 @@ use ferrymq_core::{
     Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
 };
 use ferrymq_queue::{Holding, QueueId, decode_message};
+use futures::FutureExt as _;
 use tokio::{
     sync::{Semaphore, oneshot},
     time::{Instant, timeout_at},
@@ -250,8 +251,10 @@ impl Session {
             );
             return Err(Refusal::Precondition { reason });
         }
+        // Only a leader can tell that a consumer is alone, or note that a queue is to go with its last one.
+        let needs_leader = subscription.exclusive || record.auto_delete;
         // What this session gave back comes first, and not behind what others have published since.
-        self.see_own(&place).await?;
+        let seen = self.node.unless_leaderless(&place, needs_leader, self.see_own(&place).boxed()).await?;
         let attachment = self.node.consumers().add(NewConsumer {
             session: self.number,
             channel: subscription.channel,
@@ -264,11 +267,18 @@ impl Session {
             memory: self.memory.clone(),
         });
         let consumer = attachment.consumer;
-        let attached = match self.node.consume(&place, attachment).await {
+        let attaching =
+            self.node.unless_leaderless(&place, needs_leader, self.node.consume(&place, attachment).boxed());
+        let answer = if seen.is_some() { attaching.await } else { Ok(None) };
+        let attached = match answer {
             // Once it has had a consumer, it goes with its last one.
-            Ok(true) if record.auto_delete => self.node.note_consumer(&place).await,
-            Ok(true) => Ok(()),
-            Ok(false) => {
+            Ok(Some(true)) if record.auto_delete => self.node.note_consumer(&place).await,
+            Ok(Some(true)) => Ok(()),
+            Ok(None) => {
+                self.node.attach_later(&place, consumer);
+                Ok(())
+            }
+            Ok(Some(false)) => {
                 let (name, virtual_host) = (subscription.queue.to_string(), self.host.to_string());
                 Err(Refusal::ConsumedExclusively { name, virtual_host })
             }

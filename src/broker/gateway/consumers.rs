@@ -235,6 +235,11 @@ impl Consumers {
         self.state().consumers.contains_key(&consumer)
     }
 
+    /// How a consumer is to be attached by now; nothing where it is gone, or is to get nothing more.
+    pub(crate) fn wanted(&self, consumer: u64) -> Option<Attachment> {
+        self.state().consumers.get(&consumer).filter(|_| !self.is_stopped()).map(|entry| entry.attachment.clone())
+    }
+
     /// The memory of a consumer's window.
     pub(crate) fn window(&self, consumer: u64) -> Option<Arc<Share>> {
         self.state().consumers.get(&consumer).map(|entry| Arc::clone(&entry.window))

@@ -14,7 +14,9 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use ferrymq_core::{ConsumerId, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events};
+use ferrymq_core::{
+    ConsumerId, EventReceiver, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events,
+};
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Lane, NodeId, Timing, Transport, TransportError};
@@ -108,10 +110,16 @@ pub(super) fn form_with_queue(node: &Inner, exclusive: Option<Owner>) -> QueuePl
 
 /// Puts a user into the catalogue that a node has, and opens a session of it.
 pub(super) fn session_at(node: &Arc<Inner>) -> Session {
+    session_with_events(node).0
+}
+
+/// The same, and what it is told.
+pub(super) fn session_with_events(node: &Arc<Inner>) -> (Session, EventReceiver) {
     let user = UserRecord { password_hash: String::new(), loopback_only: false };
     node.catalogue.get().unwrap().group.machine().catalogue.records.users.insert("app".into(), user);
     let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
-    Session::open(node.clone(), &identity, VirtualHostName::root(), events().0).unwrap()
+    let (events, told) = events();
+    (Session::open(node.clone(), &identity, VirtualHostName::root(), events).unwrap(), told)
 }
 
 /// Gives a node's first session a consumer of a queue, which no leader has heard of.

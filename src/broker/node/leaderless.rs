@@ -1,17 +1,20 @@
 //! What clients are answered while a queue has no leader: docs/decisions/0060-what-needs-no-leader.md.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::Refusal;
 use futures::{FutureExt as _, future::BoxFuture};
 use tokio::time::{sleep, timeout};
 
-use super::{Inner, QueuePlace};
+use super::{Inner, QueuePlace, requests::LONGEST_ANSWER};
+use crate::link::{Call, Notice, Reply, encode};
 
 /// When a client has waited for so long, it is looked whether its queue has a leader.
 const LOOK_AFTER: Duration = Duration::from_secs(2);
 /// A queue that nobody counts within this time has none. Both together are well below the 10 s for which EasyNetQ waits.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
+/// How often a consumer asks to be attached whose client has its answer. Thousands may do so for hours.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Inner {
     /// Waits for what was asked of a queue's leader. Unless the client `needs_leader`, that is given up where the queue is there
@@ -51,21 +54,66 @@ impl Inner {
         let found = self.catalogue(|catalogue| QueuePlace::find(catalogue, queue.id));
         found.ok().flatten().as_ref() == Some(queue) && !self.is_gone(queue.shard, queue.id)
     }
+
+    /// Has a consumer attached once its queue has a leader, or ended where that one refuses it.
+    pub(crate) fn attach_later(self: &Arc<Self>, queue: &QueuePlace, consumer: u64) {
+        let (this, shard, queue) = (self.clone(), queue.shard, queue.id.get());
+        self.spawn(async move { this.attach_once_led(shard, queue, consumer).await });
+    }
+
+    /// It asks by itself, as any new one. Were it told of with those that are attached, it could come before an exclusive one, and
+    /// that would be ended.
+    async fn attach_once_led(&self, shard: u32, queue: u64, consumer: u64) {
+        let wanted = || self.consumers().wanted(consumer);
+        // What its session gave back comes first.
+        let before = self.outbox(shard).behind_all();
+        if let Some(mut taken_effect) = before {
+            while timeout(ASK_AGAIN, &mut taken_effect).await.is_err() && wanted().is_some() {}
+        }
+        while let Some(attachment) = wanted() {
+            // In turn: who is asked from here on has heard it.
+            let told = self.telling.of_one(|| self.consumers().told(shard));
+            let call = encode(&Call::Attach { shard, attachment: attachment.clone() });
+            // The answer comes behind its first deliveries, and each time that it asks, it is sent a window more. In a box: that
+            // has room to answer any call, which thousands would keep while they wait.
+            let answer = Box::pin(self.ask_leader_once(shard, &call, LONGEST_ANSWER)).await;
+            match answer {
+                Some(Reply::Attached(true)) => {
+                    // What its client has changed meanwhile may have come there first, and counted for nothing.
+                    if wanted() == Some(attachment) && self.consumers().is_attached(consumer, told) {
+                        return;
+                    }
+                }
+                // Its queue is gone, or is another one's alone.
+                Some(_) => self.on_gone(consumer),
+                None => sleep(ASK_AGAIN).await,
+            }
+        }
+        // That it has ended may have come to the leader before it was attached there.
+        self.tell_leader(shard, Notice::Detach { shard, queue, consumer });
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, pin::pin, sync::Arc};
+    use std::{collections::BTreeSet, pin::pin};
 
     use bytes::BytesMut;
-    use ferrymq_core::{QueueDeclaration, QueueName, QueueState, Session as _};
-    use ferrymq_queue::{CommandWriter, Request, encode_request};
+    use ferrymq_core::{
+        ConsumerId, Event, EventReceiver, QueueDeclaration, QueueName, QueueState, Session as _, Subscription,
+    };
+    use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
     use ferrymq_replication::{Applied, Machine as _};
 
     use super::*;
     use crate::{
         catalogue::Command,
-        node::fixture::{lead_catalogue, leader, session_at},
+        link::Attachment,
+        node::{
+            PATIENCE,
+            fixture::{lead_catalogue, leader, message, session_at, session_with_events},
+        },
+        session::Session,
     };
 
     /// How long the least patient library waits for an answer.
@@ -111,6 +159,19 @@ mod tests {
             self.node.put(self.queue.shard, None, |commands| commands.create(self.queue.id));
         }
 
+        /// A session whose client was told in time that it consumes the queue.
+        async fn consumer(&self) -> (Session, ConsumerId, EventReceiver) {
+            let (session, told) = session_with_events(&self.node);
+            let consumer = timeout(CLIENTS_WAIT, session.subscribe(subscription())).await.unwrap().unwrap();
+            (session, consumer, told)
+        }
+
+        /// How many consumers the leader has, once each that waits has asked again.
+        async fn attached(&self) -> u32 {
+            sleep(2 * ASK_AGAIN).await;
+            self.node.count_queue(&self.queue).await.unwrap().consumers
+        }
+
         fn make_auto_delete(&self) {
             let mut machine = self.node.catalogue.get().unwrap().group.machine();
             let host = machine.catalogue.records.virtual_hosts.get_mut("/").unwrap();
@@ -124,6 +185,24 @@ mod tests {
 
     fn declaration() -> QueueDeclaration {
         QueueDeclaration { name: name(), durable: true, exclusive: false, auto_delete: false, mirrors: None, log: None }
+    }
+
+    fn subscription() -> Subscription {
+        Subscription {
+            queue: name(),
+            channel: 1,
+            tag: "c".into(),
+            prefetch: None,
+            exclusive: false,
+            priority: 0,
+            no_ack: false,
+            position: None,
+            filter: None,
+        }
+    }
+
+    async fn is_cancelled(told: &mut EventReceiver) -> bool {
+        matches!(timeout(2 * ASK_AGAIN, told.recv()).await, Ok(Some(Event::ConsumerGone { .. })))
     }
 
     fn is_refused<T>(answer: &Result<T, Refusal>) -> bool {
@@ -174,5 +253,99 @@ mod tests {
         let delete = Command::DeleteQueue { virtual_host: "/".into(), name: "q".into(), id: None };
         outage.node.catalogue.get().unwrap().group.machine().catalogue.apply(delete);
         assert!(is_refused(&declaring.await));
+    }
+
+    #[tokio::test]
+    async fn a_consumer_that_came_without_a_leader_is_served_by_the_next_one_and_told_to_later_ones() {
+        let outage = Outage::begin(true).await;
+        let (_session, _, mut told) = outage.consumer().await;
+        assert!(timeout(2 * PATIENCE, told.recv()).await.is_err(), "it outlasts the patience of a request");
+        outage.end();
+        outage.apply(2, |commands| commands.enqueue(outage.queue.id, &message()));
+        assert!(matches!(timeout(2 * ASK_AGAIN, told.recv()).await, Ok(Some(Event::Deliveries { .. }))));
+        let claims = outage.node.consumers().claims(outage.queue.shard, outage.term + 1, 0).unwrap();
+        assert_eq!(claims.attachments.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn it_is_cancelled_where_another_one_has_the_queue_for_itself_and_takes_nothing_from_that() {
+        let outage = Outage::begin(true).await;
+        let (_session, consumer, mut told) = outage.consumer().await;
+        let (node, shard) = (&outage.node, outage.queue.shard);
+        assert!(node.consumers().claims(shard, outage.term, 1).unwrap().attachments.is_empty());
+        outage.end();
+        let wanted = node.consumers().wanted(consumer.0).unwrap();
+        let alone = Attachment { consumer: consumer.0 + 1, exclusive: true, ..wanted };
+        assert_eq!(node.attach(node.id(), shard, &alone), Some(true));
+        assert!(is_cancelled(&mut told).await);
+        assert_eq!(outage.attached().await, 1);
+    }
+
+    #[tokio::test]
+    async fn it_is_cancelled_where_its_queue_turns_out_to_be_gone() {
+        let outage = Outage::begin(true).await;
+        let (_session, _, mut told) = outage.consumer().await;
+        outage.apply(2, |commands| commands.delete(outage.queue.id));
+        outage.end();
+        assert!(is_cancelled(&mut told).await);
+    }
+
+    #[tokio::test]
+    async fn it_is_attached_only_behind_what_its_node_has_put_into_the_shard() {
+        let outage = Outage::begin(true).await;
+        outage.put();
+        let _consumer = outage.consumer().await;
+        outage.end();
+        assert_eq!(outage.attached().await, 0);
+        outage.node.on_outcomes(outage.queue.shard, outage.node.run(), vec![(1, Outcome::Applied)]);
+        assert_eq!(outage.attached().await, 1);
+    }
+
+    #[tokio::test]
+    async fn what_its_client_does_meanwhile_counts() {
+        let outage = Outage::begin(true).await;
+        let (session, paused, mut told) = outage.consumer().await;
+        let cancelled = session.subscribe(subscription()).await.unwrap();
+        session.pause(paused);
+        session.cancel(cancelled).await;
+        outage.end();
+        outage.apply(2, |commands| commands.enqueue(outage.queue.id, &message()));
+        assert_eq!(outage.attached().await, 1);
+        assert!(told.try_recv().is_err());
+    }
+
+    #[tokio::test]
+    async fn nothing_waits_for_a_leader_once_its_session_has_ended() {
+        let outage = Outage::begin(true).await;
+        outage.put();
+        let (session, _, _told) = outage.consumer().await;
+        let running = || {
+            let mut tasks = outage.node.tasks.lock().unwrap();
+            while tasks.try_join_next().is_some() {}
+            tasks.len()
+        };
+        let before = running();
+        drop(session);
+        sleep(2 * ASK_AGAIN).await;
+        assert!(running() < before);
+    }
+
+    #[tokio::test]
+    async fn it_is_not_attached_once_its_node_has_stopped_deliveries() {
+        let outage = Outage::begin(true).await;
+        let _consumer = outage.consumer().await;
+        outage.node.stop_deliveries();
+        outage.end();
+        assert_eq!(outage.attached().await, 0);
+    }
+
+    #[tokio::test]
+    async fn an_exclusive_consumer_needs_a_leader_and_so_does_one_of_an_auto_delete_queue() {
+        let outage = Outage::begin(true).await;
+        let session = session_at(&outage.node);
+        assert!(is_refused(&session.subscribe(Subscription { exclusive: true, ..subscription() }).await));
+        outage.make_auto_delete();
+        assert!(is_refused(&session.subscribe(subscription()).await));
+        assert_eq!(outage.node.consumers().count(), 0);
     }
 }

@@ -178,7 +178,7 @@ impl Inner {
         }
     }
 
-    async fn ask_leader_once(&self, shard: u32, call: &Bytes, longest: Duration) -> Option<Reply> {
+    pub(super) async fn ask_leader_once(&self, shard: u32, call: &Bytes, longest: Duration) -> Option<Reply> {
         let leader = self.leaders.of(shard)?;
         let reply = if leader == self.id() {
             self.answer_call(leader, decode(call).ok()?).await.ok()?
@@ -458,7 +458,7 @@ impl Inner {
         });
     }
 
-    fn tell_leader(&self, shard: u32, notice: Notice) {
+    pub(super) fn tell_leader(&self, shard: u32, notice: Notice) {
         // Where the leader changes, the next one is told all there is.
         if let Some(leader) = self.leaders.of(shard) {
             self.notify(leader, notice);
