@@ -54,6 +54,9 @@ pub(crate) const CLUSTER_LABEL: &str = "ferrymq.io/cluster";
 /// Which state of the spec an object was built from.
 pub(crate) const INPUT_ANNOTATION: &str = "ferrymq.io/input";
 
+/// On a StatefulSet: how many pods the operator wrote, whatever somebody has scaled it to since.
+pub(crate) const REPLICAS_ANNOTATION: &str = "ferrymq.io/replicas";
+
 /// On a StatefulSet: the revision that one broker tries, while pods are made of what brokers served with before.
 pub(crate) const TRIED_ANNOTATION: &str = "ferrymq.io/tried";
 

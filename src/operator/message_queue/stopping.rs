@@ -10,7 +10,7 @@ use crate::{
         going_volumes, majority,
         scale::{Scale, Step, pods_for, runs_on},
     },
-    names::{self, MACHINES_STAY_ANNOTATION},
+    names::{self, MACHINES_STAY_ANNOTATION, REPLICAS_ANNOTATION},
 };
 
 /// The cluster as it is to run. Where a stop of all is refused, its brokers run on, maybe for days, and all else is to go by them
@@ -42,7 +42,8 @@ pub(super) fn was_only_refused(resource: &MessageQueue) -> bool {
 
 /// How many pods there are to be where none is asked for.
 pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
-    let there = observed.pods_to_keep();
+    // What somebody else has scaled the StatefulSet down to is no stop that has begun.
+    let there = observed.pods_to_keep().max(last_written(observed).unwrap_or_default());
     if let Some(why) =
         lost_by_stopping(cluster, observed, there).or_else(|| lost_with_machines(cluster, observed, there))
     {
@@ -50,6 +51,12 @@ pub(super) fn decide(cluster: &Cluster, observed: &Observed) -> Scale {
     }
     // Nobody is emptied: what the volumes hold waits there.
     Scale { replicas: 0, step: Step::None }
+}
+
+/// How many pods the operator gave the StatefulSet last. An earlier one has not noted that.
+fn last_written(observed: &Observed) -> Option<u32> {
+    let noted: u32 = observed.stateful_set.as_ref()?.annotations().get(REPLICAS_ANNOTATION)?.parse().ok()?;
+    Some(noted.min(names::MOST_BROKERS))
 }
 
 /// Why the brokers are not all stopped: volumes that are deleted or `Lost` would go at one time, and the others cannot do without them.
@@ -100,9 +107,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        fixture::{cluster, node, resource, rolling, settings},
+        fixture::{self, cluster, node, resource, rolling, settings},
         message_queue::{
             act::Done,
+            build,
             forming::Forming,
             machines::{LostVolume, OnLostMachine},
             plan::{self, Plan},
@@ -185,6 +193,17 @@ mod tests {
             pod.metadata.deletion_timestamp = serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap();
         }
         assert_eq!(stop(&begun).replicas, 0, "between two sets");
+    }
+
+    #[test]
+    fn who_scales_the_stateful_set_down_gets_no_refused_stop_through() {
+        for (written, scaled_to) in [(3, 0), (3, 1), (0, 0)] {
+            let before = cluster(&format!("{{replicas: {written}, storage: {{size: 1Gi}}}}"));
+            let set = build::stateful_set(&before, &fixture::plan(&before));
+            let mut observed = Observed { stateful_set: Some(set), ..refused() };
+            set_pods(&mut observed, scaled_to);
+            assert_eq!((stop(&observed).replicas, checked(&observed).replicas), (written, written), "{scaled_to}");
+        }
     }
 
     #[test]

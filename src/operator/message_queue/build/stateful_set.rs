@@ -33,6 +33,7 @@ pub(crate) fn stateful_set(cluster: &Cluster, plan: &Plan) -> StatefulSet {
     };
     let mut metadata = object_meta(cluster, names::stateful_set(&cluster.name));
     let mut annotations = BTreeMap::from([(names::INPUT_ANNOTATION.to_owned(), mark)]);
+    annotations.insert(names::REPLICAS_ANNOTATION.to_owned(), plan.scale.replicas.to_string());
     annotations.extend(tried.map(|tried| (names::TRIED_ANNOTATION.to_owned(), tried.clone())));
     metadata.annotations = Some(annotations);
     let spec = StatefulSetSpec {
