@@ -9,6 +9,7 @@ mod partings;
 mod replaced;
 mod retained;
 mod secrets;
+mod stops;
 mod told;
 mod unreadable;
 mod verifications;

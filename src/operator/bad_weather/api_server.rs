@@ -28,6 +28,8 @@ pub(super) enum Weather {
     Refuses(Value),
     /// It refuses every write of this one object so.
     RefusesOne(&'static str, Value),
+    /// It refuses every dry run so.
+    RefusesDryRuns(Value),
     /// It fails with everything.
     Fails,
     /// It fails with all that is of this kind.
@@ -53,6 +55,19 @@ struct State {
     version: u64,
     /// Method and path.
     asked: Vec<(Method, String)>,
+}
+
+impl State {
+    /// What becomes of an object that is written, also in a dry run.
+    fn admitted(&self, path: &str, mut object: Value) -> Value {
+        if let Weather::Reverts(kind, field, value) = &self.weather
+            && path.contains(kind)
+            && let Some(field) = object.pointer_mut(field)
+        {
+            *field = value.clone();
+        }
+        object
+    }
 }
 
 type Answer = Response<UnsyncBoxBody<Bytes, std::io::Error>>;
@@ -178,6 +193,7 @@ impl ApiServer {
         match weather {
             Weather::Refuses(answer) if is_write && !is_aside => return Ok(said(&answer)),
             Weather::RefusesOne(object, answer) if is_write && path.ends_with(object) => return Ok(said(&answer)),
+            Weather::RefusesDryRuns(answer) if query.contains("dryRun=All") => return Ok(said(&answer)),
             Weather::Withholds(kind) if path.ends_with(&format!("/{kind}")) => {
                 tokio::time::sleep(Duration::from_secs(60)).await;
             }
@@ -210,7 +226,7 @@ impl ApiServer {
         Ok(match method {
             Method::GET => self.read(&path),
             Method::DELETE => self.delete(&path),
-            _ if query.contains("dryRun=All") => said(&serde_json::from_slice(&body)?),
+            _ if query.contains("dryRun=All") => said(&self.state().admitted(&path, serde_json::from_slice(&body)?)),
             _ => self.write(&method, &path, &body, &how),
         })
     }
@@ -278,12 +294,7 @@ impl ApiServer {
         }
         object["metadata"]["uid"] = object["metadata"].get("uid").cloned().unwrap_or_else(|| json!(place));
         object["metadata"]["resourceVersion"] = json!(state.version.to_string());
-        if let Weather::Reverts(kind, field, value) = &state.weather
-            && path.contains(kind)
-            && let Some(field) = object.pointer_mut(field)
-        {
-            *field = value.clone();
-        }
+        let object = state.admitted(path, object);
         state.objects.insert(place, object.clone());
         said(&object)
     }

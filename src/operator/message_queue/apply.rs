@@ -191,12 +191,38 @@ pub(crate) async fn one(
         let failed = |source| ReconcileError::Write { what: object.title(), source };
         strays::take_out(&api, &object.name, there, &object.value).await.map_err(failed)?;
     }
+    if object.kind == Kind::StatefulSet && object.value["spec"]["replicas"] == 0 {
+        check_claims_stay(namespace, object, context).await?;
+    }
     if !put(namespace, object, there, context).await? {
         return Ok(false);
     }
     // Only what was taken can be changed back.
     context.overwritten.failed(&key);
     in_vain.map_or(Ok(true), Err)
+}
+
+/// Asks what admission would make of a StatefulSet without pods: a policy that is newer than the last write shows only with the
+/// next one. Fewer pods are not asked about, as the brokers that go then hold nothing.
+async fn check_claims_stay(namespace: &str, object: &Object, context: &Context) -> Result<(), ReconcileError> {
+    let api = object.kind.api(&context.client, namespace);
+    let dry_run = PatchParams { dry_run: true, ..PatchParams::apply(FIELD_MANAGER).force() };
+    match api.patch(&object.name, &dry_run, &Patch::Apply(&object.value)).await {
+        Ok(set) if set.data["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete" => {
+            Err(ReconcileError::Overwritten {
+                what: object.title(),
+                change: "it is not scaled to 0, which would delete every claim, as \
+                         spec.persistentVolumeClaimRetentionPolicy.whenScaled is set to Delete"
+                    .to_owned(),
+                by: "an admission webhook".to_owned(),
+                again: Duration::ZERO,
+            })
+        }
+        Ok(_) => Ok(()),
+        // With a webhook that has side effects no dry run is ever taken, and no cluster could be stopped.
+        Err(kube::Error::Api(status)) if status.message.contains("does not support dry run") => Ok(()),
+        Err(source) => Err(ReconcileError::Write { what: object.title(), source }),
+    }
 }
 
 async fn put(
