@@ -25,9 +25,11 @@ async fn brokers_are_stopped_unless_a_dry_run_shows_that_their_claims_would_be_d
             assert_eq!(pods(), 3, "every claim is deleted");
             let (why, _, sentence) = says(&server, ConditionType::Stalled);
             assert!(why == "Overwritten" && sentence.contains("whenScaled"), "{why}: {sentence}");
+            assert_eq!(says(&server, ConditionType::Ready).0, why, "the brokers run on");
             server.set(afterwards.clone());
             sleep(2 * MINUTE).await;
             assert_eq!(pods(), 0, "{afterwards:?}");
+            assert_eq!(says(&server, ConditionType::Ready).0, "ScaledToZero");
         })
         .await;
     }

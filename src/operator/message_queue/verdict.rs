@@ -88,6 +88,10 @@ fn ready(
         _ => {}
     }
     if cluster.replicas == 0 {
+        // The write that stops them was not taken.
+        if let Some(setback) = done.setback.as_ref().filter(|_| observed.pods_to_keep() > 0) {
+            return not(setback.reason, setback.message.clone());
+        }
         let so_long = if observed.volumes_on_machines { " as long as their machines stay" } else { "" };
         let message = format!("no broker runs, as replicas is 0; the volumes keep what they hold{so_long}");
         return verdict(ConditionType::Ready, true, Reason::ScaledToZero, message);
