@@ -216,7 +216,7 @@ mod tests {
         // The second time, something of this node waits for the leader too.
         for _ in 0..2 {
             let declared = timeout(CLIENTS_WAIT, session.declare_queue(declaration())).await.unwrap();
-            assert_eq!(declared, Ok(QueueState { name: name(), messages: 0, consumers: 0 }));
+            assert_eq!(declared, Ok(QueueState { name: name(), messages: 1, consumers: 1 }));
             outage.put();
         }
     }

@@ -142,7 +142,8 @@ impl Session {
         }
         // Whether one stays that goes with its last consumer, only its leader knows.
         let counted = self.node.unless_leaderless(place, queue.auto_delete, self.state(&queue.name, place).boxed());
-        Ok(counted.await?.unwrap_or_else(|| QueueState { name: queue.name.clone(), messages: 0, consumers: 0 }))
+        // The answer has no way to say "not known", and at 0 programs take a queue for drained or abandoned, and delete it.
+        Ok(counted.await?.unwrap_or_else(|| QueueState { name: queue.name.clone(), messages: 1, consumers: 1 }))
     }
 
     fn may_be_log(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {
