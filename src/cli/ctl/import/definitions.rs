@@ -35,6 +35,9 @@ pub(super) struct Exchange {
     pub(super) internal: bool,
     #[serde(default)]
     pub(super) arguments: Map<String, Value>,
+    /// Messages that wait in one of the type `x-delayed-message`, at the node that answers; not told before RabbitMQ 3.7.
+    #[serde(default)]
+    pub(super) messages_delayed: Option<u64>,
 }
 
 /// A queue.

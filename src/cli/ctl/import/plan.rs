@@ -32,7 +32,7 @@ pub(super) struct Plan {
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
     pub(super) left: Vec<Left>,
-    /// Whether RabbitMQ has queues that its list left out, that came after it, or whose messages wait for another run.
+    /// Whether RabbitMQ has queues that its list left out, that came after it, or messages that wait for another run.
     pub(super) misses_queues: bool,
 }
 
@@ -232,6 +232,9 @@ fn plan_exchange(exchange: &Exchange, plan: &mut Plan) {
     if name.is_empty() || name.starts_with("amq.") {
         return;
     }
+    if exchange.kind == "x-delayed-message" {
+        leave_delayed(exchange, plan);
+    }
     if !kind_is_there(&exchange.kind) {
         let why = format!("of the type '{}'; FerryMQ has direct, fanout and topic", exchange.kind);
         return plan.leave("exchange", name, why);
@@ -246,6 +249,17 @@ fn plan_exchange(exchange: &Exchange, plan: &mut Plan) {
         auto_delete: exchange.auto_delete,
         internal: exchange.internal,
     });
+}
+
+/// Also where none are counted: each node keeps its own, and tells only of these.
+fn leave_delayed(exchange: &Exchange, plan: &mut Plan) {
+    let count = exchange.messages_delayed.map_or_else(|| "number not known".to_owned(), |count| count.to_string());
+    let why = format!(
+        "NOT moved: messages that wait in this exchange are in no queue, and are lost with RabbitMQ (when this began, at the \
+         node that was asked: {count}). Stop its publishers, wait until its longest delay is over, and run the same command again"
+    );
+    plan.leave("messages", &exchange.name, why);
+    plan.misses_queues |= exchange.messages_delayed.is_some_and(|count| count > 0);
 }
 
 fn kind_is_there(kind: &str) -> bool {
@@ -419,6 +433,22 @@ mod tests {
         plan.miss("q", "it was not listed");
         assert_eq!(why(&plan), ["at the end it has messages in RabbitMQ, or cannot be counted"]);
         assert!(plan.misses_queues);
+    }
+
+    #[test]
+    fn messages_that_wait_in_an_exchange_are_said_and_keep_a_move_from_being_done() {
+        for (more, told, waits) in [
+            (r#","messages_delayed":3"#, "asked: 3)", true),
+            (r#","messages_delayed":0"#, "asked: 0)", false),
+            ("", "asked: number not known)", false),
+        ] {
+            let exchanges = format!(
+                r#"[{{"name":"later","type":"x-delayed-message","durable":true,"auto_delete":false,"internal":false{more}}}]"#
+            );
+            let plan = plan(&definitions(&exchanges, "[]", "[]"), &[]);
+            assert!(why(&plan)[0].contains(told), "{plan:?}");
+            assert_eq!(plan.misses_queues, waits, "{more}");
+        }
     }
 
     #[test]
