@@ -70,9 +70,17 @@ impl Queue {
     /// Whether its messages expire and are dead-lettered then, by its arguments or by policies. The exchange for that can be
     /// the default one, whose name is empty.
     pub(super) fn passes_on_what_expires(&self) -> bool {
-        ["message-ttl", "dead-letter-exchange"].into_iter().all(|key| {
-            self.arguments.contains_key(&format!("x-{key}")) || self.effective_policy_definition.get(key).is_some()
-        })
+        self.is_given("message-ttl") && self.is_given("dead-letter-exchange")
+    }
+
+    /// Whether RabbitMQ deletes it, with its messages, once nobody has used it for a while.
+    pub(super) fn expires(&self) -> bool {
+        self.is_given("expires")
+    }
+
+    /// Whether a policy gives it this key, or it has the argument of that name.
+    fn is_given(&self, key: &str) -> bool {
+        self.arguments.contains_key(&format!("x-{key}")) || self.effective_policy_definition.get(key).is_some()
     }
 
     /// The lowest delivery limit that is told, or the usual one where nothing is: its statistics do not always have one.

@@ -202,6 +202,13 @@ fn plan_queue(queue: &Queue, is_named: bool, plan: &mut Plan) {
     }
     if stream {
         plan.leave("messages", name, format!("a stream is made without {messages}"));
+    } else if queue.expires() {
+        let why = format!(
+            "it expires: once its consumers are stopped, RabbitMQ may delete it with its messages before its turn comes. \
+             Take `expires` out of its policy before they stop; or, if programs consume from it, move it at once and before \
+             the others, with --queue '{name}'"
+        );
+        plan.leave("expiry", name, why);
     }
     // Nothing tells a queue for delays from one for work whose consumers are stopped: who names it knows.
     let waits = !stream && !is_named && queue.passes_on_what_expires();
@@ -448,6 +455,19 @@ mod tests {
             let plan = plan(&definitions(&exchanges, "[]", "[]"), &[]);
             assert!(why(&plan)[0].contains(told), "{plan:?}");
             assert_eq!(plan.misses_queues, waits, "{more}");
+        }
+    }
+
+    #[test]
+    fn a_queue_that_may_expire_before_its_turn_is_warned_of_and_moved() {
+        for (more, expires) in [
+            (r#","arguments":{"x-expires":60000}"#, true),
+            (r#","effective_policy_definition":{"expires":60000}"#, true),
+            (r#","arguments":{"x-message-ttl":60000}"#, false),
+        ] {
+            let plan = queue(more);
+            assert_eq!(why(&plan).iter().any(|why| why.starts_with("it expires")), expires, "{more}");
+            assert!(plan.queues[0].has_messages && !plan.misses_queues, "{more}");
         }
     }
 
