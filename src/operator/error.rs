@@ -118,6 +118,11 @@ pub(crate) fn is_conflict(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code == 409)
 }
 
+/// Whether a dry run was refused for being one, as all are that a webhook with side effects would be asked about.
+pub(crate) fn takes_no_dry_run(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.message.contains("does not support dry run"))
+}
+
 /// An error with all its causes, on one line.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();

@@ -115,7 +115,7 @@ pub(crate) async fn carry_out(
         zones::tell(cluster, observed).await?;
     }
     if is_formed || (waits && plan.scale.step == Step::Retemplate) {
-        let scaling = scaling::carry_out(resource, cluster, observed, &plan.scale.step, context);
+        let scaling = scaling::carry_out(resource, cluster, observed, plan, context);
         done.scale_refused = aside("scaling", cluster, context, done, scaling).await.flatten();
     }
     if let Some(LostVolume::GiveUp(ordinal)) = plan.lost_volume

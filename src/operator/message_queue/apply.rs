@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::{
     backoff::{LONGEST, pause},
     context::Context,
-    error::ReconcileError,
+    error::{ReconcileError, takes_no_dry_run},
     message_queue::{
         admitted::Admitted,
         dereference::Observed,
@@ -220,7 +220,7 @@ async fn check_claims_stay(namespace: &str, object: &Object, context: &Context) 
         }
         Ok(_) => Ok(()),
         // With a webhook that has side effects no dry run is ever taken, and no cluster could be stopped.
-        Err(kube::Error::Api(status)) if status.message.contains("does not support dry run") => Ok(()),
+        Err(error) if takes_no_dry_run(&error) => Ok(()),
         Err(source) => Err(ReconcileError::Write { what: object.title(), source }),
     }
 }

@@ -99,11 +99,7 @@ fn is_at_rest(cluster: &Cluster, observed: &Observed, plan: &Plan) -> bool {
 async fn dry_runs(cluster: &Cluster, observed: &Observed, plan: &Plan, context: &Context) -> Result<(), String> {
     let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &cluster.namespace);
     let name = names::stateful_set(&cluster.name);
-    let mut next = build::stateful_set(cluster, &Plan { kept_claims: None, ..plan.clone() });
-    // Under its own name the answer would be only that it is there already.
-    next.metadata.generate_name = next.metadata.name.take();
-    let making = PostParams { dry_run: true, field_manager: Some(FIELD_MANAGER.to_owned()) };
-    let next = sets.create(&making, &next).await.map_err(|error| chain(&error))?;
+    let next = admitted_next(cluster, plan, context).await.map_err(|error| chain(&error))?;
     // What was observed does not show what admission did to it.
     let there = sets.get(&name).await.map_err(|error| chain(&error))?;
     if let Some(why) = unfit(&next, &there, volumes::wanted(cluster, observed).bytes) {
@@ -116,6 +112,25 @@ async fn dry_runs(cluster: &Cluster, observed: &Observed, plan: &Plan, context: 
     Ok(())
 }
 
+/// What admission would make of the next StatefulSet, whatever it is made for. Nothing is changed.
+pub(super) async fn admitted_next(
+    cluster: &Cluster,
+    plan: &Plan,
+    context: &Context,
+) -> Result<StatefulSet, kube::Error> {
+    let mut next = build::stateful_set(cluster, &Plan { kept_claims: None, ..plan.clone() });
+    // Under its own name the answer would be only that it is there already.
+    next.metadata.generate_name = next.metadata.name.take();
+    let making = PostParams { dry_run: true, field_manager: Some(FIELD_MANAGER.to_owned()) };
+    let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &cluster.namespace);
+    sets.create(&making, &next).await
+}
+
+/// How many bytes the claims of a StatefulSet ask for.
+pub(super) fn claim_size(set: &StatefulSet) -> Option<u64> {
+    volumes::requested(set.spec.as_ref()?.volume_claim_templates.as_ref()?.first()?)
+}
+
 /// Why the next StatefulSet, as admission has made it, is not to take the place of the one that is there.
 fn unfit(next: &StatefulSet, there: &StatefulSet, bytes: u64) -> Option<&'static str> {
     let spec = next.spec.as_ref();
@@ -123,8 +138,7 @@ fn unfit(next: &StatefulSet, there: &StatefulSet, bytes: u64) -> Option<&'static
         return Some("the next one would have other pods, and brokers would be restarted for that");
     }
     // It would be made anew for ever.
-    let size = spec.and_then(|spec| volumes::requested(spec.volume_claim_templates.as_ref()?.first()?));
-    size.is_none_or(|size| size < bytes).then_some("a policy would give the next one smaller claims too")
+    claim_size(next).is_none_or(|size| size < bytes).then_some("a policy would give the next one smaller claims too")
 }
 
 #[cfg(test)]

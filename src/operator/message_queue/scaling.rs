@@ -1,5 +1,7 @@
 //! What is done about the number of brokers: one is emptied, one is taken out of its cluster, a volume goes.
 
+use std::time::Duration;
+
 use ferrymq_admin_api::{Client as AdminClient, Draining, NodeRemoval, Reason};
 use ferrymq_api::{Cluster, MessageQueue};
 use k8s_openapi::api::{
@@ -15,13 +17,15 @@ use serde_json::json;
 
 use crate::{
     context::Context,
-    error::{ReconcileError, chain},
+    error::{ReconcileError, chain, takes_no_dry_run},
     message_queue::{
         act::{client, serving},
         dereference::Observed,
+        outgrown::{admitted_next, claim_size},
+        plan::Plan,
         reclaim::has_volume,
         scale::Step,
-        second_owner,
+        second_owner, volumes,
     },
     names::{self, EMPTIED_ANNOTATION},
 };
@@ -31,10 +35,10 @@ pub(crate) async fn carry_out(
     resource: &MessageQueue,
     cluster: &Cluster,
     observed: &Observed,
-    step: &Step,
+    plan: &Plan,
     context: &Context,
 ) -> Result<Option<String>, ReconcileError> {
-    match step {
+    match &plan.scale.step {
         Step::None | Step::Wait(_) | Step::Await(_) => Ok(None),
         Step::Refused { undo: None, .. } | Step::TooFull { undo: None, .. } => Ok(None),
         Step::Tell { ordinal, draining } => tell(resource, cluster, observed, *ordinal, *draining, context).await,
@@ -51,7 +55,7 @@ pub(crate) async fn carry_out(
             clear(resource, observed, *ordinal, ("VolumeDeleted", EMPTY), context).await?;
             stop(resource, observed, *ordinal, context).await.map(|()| None)
         }
-        Step::Retemplate => retemplate(resource, cluster, observed, context).await.map(|()| None),
+        Step::Retemplate => retemplate(resource, cluster, observed, plan, context).await.map(|()| None),
     }
 }
 
@@ -193,11 +197,13 @@ async fn retemplate(
     resource: &MessageQueue,
     cluster: &Cluster,
     observed: &Observed,
+    plan: &Plan,
     context: &Context,
 ) -> Result<(), ReconcileError> {
     let Some(set) = observed.stateful_set.as_ref().filter(|set| set.metadata.deletion_timestamp.is_none()) else {
         return Ok(());
     };
+    check_next(cluster, observed, set, plan, context).await?;
     // Not at the look that writes the owner: the resource may have been deleted with `--cascade=orphan` since it was read.
     if !second_owner::give(cluster, observed, &PatchParams::default(), context).await? {
         return Ok(());
@@ -219,6 +225,38 @@ async fn retemplate(
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
         Err(source) => Err(ReconcileError::Write { what: format!("the deletion of StatefulSet {name}"), source }),
     }
+}
+
+/// Asks whether another StatefulSet can take the place of this one: without any no pod comes back, and one with claims of
+/// another size would be deleted in its turn.
+async fn check_next(
+    cluster: &Cluster,
+    observed: &Observed,
+    set: &StatefulSet,
+    plan: &Plan,
+    context: &Context,
+) -> Result<(), ReconcileError> {
+    let what = format!("the next StatefulSet {}", set.name_any());
+    let size = match admitted_next(cluster, plan, context).await {
+        Ok(next) => claim_size(&next),
+        // No volume could ever be made smaller.
+        Err(error) if takes_no_dry_run(&error) => return Ok(()),
+        // The next one gets the place of this one. Quotas are asked last: no policy has refused it.
+        Err(kube::Error::Api(status)) if status.message.contains("requested: count/statefulsets") => return Ok(()),
+        Err(source) => return Err(ReconcileError::Write { what, source }),
+    };
+    let wanted = volumes::wanted(cluster, observed);
+    // Claims that were too small may come out too large: that happens once.
+    let grows = claim_size(set).is_some_and(|size| size < wanted.bytes);
+    if size.is_some_and(|size| size == wanted.bytes || (grows && size > wanted.bytes)) {
+        return Ok(());
+    }
+    Err(ReconcileError::Overwritten {
+        what,
+        change: format!("it is not made, as spec.volumeClaimTemplates is given another size than {}", wanted.text),
+        by: "an admission webhook".to_owned(),
+        again: Duration::ZERO,
+    })
 }
 
 /// Deletes the volume of a broker, for this reason: this claim, and no other of its name.
@@ -264,7 +302,52 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::fixture::{context_with_client, resource, rolling};
+    use crate::{
+        fixture::{cluster, context_with_client, plan, resource, rolling},
+        message_queue::setback,
+    };
+
+    #[tokio::test]
+    async fn a_stateful_set_stays_where_the_next_one_would_be_refused_or_deleted_again() {
+        let set = |size: &str| {
+            let claim = json!({"metadata": {}, "spec": {"resources": {"requests": {"storage": size}}}});
+            let spec = json!({"selector": {}, "template": {}, "volumeClaimTemplates": [claim]});
+            (200_u16, json!({"metadata": {"name": "orders"}, "spec": spec}))
+        };
+        let refusal = |code: u16, message: &str| (code, json!({"kind": "Status", "code": code, "message": message}));
+        let spec = "{replicas: 3, storage: {size: 2Gi}}";
+        let (resource, cluster) = (resource(spec), cluster(spec));
+        for (there, next, stays_for) in [
+            ("4Gi", refusal(400, "admission webhook \"sets.example\" denied the request: no"), Some("AdmissionDenied")),
+            ("4Gi", set("3Gi"), Some("Overwritten")),
+            ("1Gi", set("1Gi"), Some("Overwritten")),
+            ("4Gi", set("2Gi"), None),
+            ("1Gi", set("3Gi"), None),
+            ("4Gi", refusal(400, "admission webhook \"sets.example\" does not support dry run"), None),
+            ("4Gi", refusal(403, "exceeded quota: small, requested: count/statefulsets.apps=1"), None),
+        ] {
+            let case = format!("{there}: {next:?}");
+            let deleted = Arc::new(AtomicBool::new(false));
+            let noted = Arc::clone(&deleted);
+            let server = move |request: http::Request<Body>| {
+                noted.fetch_or(*request.method() == http::Method::DELETE, Ordering::Relaxed);
+                let (code, answer) = if request.uri().query().is_some_and(|query| query.contains("dryRun=All")) {
+                    next.clone()
+                } else {
+                    (200, json!({"kind": "Status", "status": "Success"}))
+                };
+                let answer = http::Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
+                async move { Ok::<_, tower::BoxError>(answer.unwrap()) }
+            };
+            let context = context_with_client(Client::new(tower::service_fn(server), "shop"));
+            let mut observed = rolling(["new", "new", "new"]);
+            observed.stateful_set = Some(serde_json::from_value(set(there).1).unwrap());
+            let outcome = retemplate(&resource, &cluster, &observed, &plan(&cluster), &context).await;
+            assert_eq!(deleted.load(Ordering::Relaxed), stays_for.is_none(), "{case}");
+            let said = outcome.err().and_then(|error| setback::of(&error));
+            assert_eq!(said.map(|trouble| trouble.reason.as_str()), stays_for, "{case}");
+        }
+    }
 
     #[tokio::test]
     async fn a_later_claim_of_the_same_name_is_not_marked_as_emptied() {
