@@ -13,7 +13,10 @@ use k8s_openapi::{
 };
 
 use super::{archives, config_map, selector};
-use crate::{message_queue::certificates::client_secret, names};
+use crate::{
+    message_queue::{certificates::client_secret, machines::HOST_NAME},
+    names,
+};
 
 /// The user and group that brokers run as.
 const USER: i64 = 10_001;
@@ -231,7 +234,7 @@ fn affinity(cluster: &Cluster) -> Affinity {
             weight: 100,
             pod_affinity_term: PodAffinityTerm {
                 label_selector: Some(selector(cluster)),
-                topology_key: "kubernetes.io/hostname".to_owned(),
+                topology_key: HOST_NAME.to_owned(),
                 ..PodAffinityTerm::default()
             },
         }]),

@@ -20,7 +20,10 @@ use super::{
     pod::{container_security, mount, pod_security, pull_secrets},
     selector,
 };
-use crate::names::{self, ARCHIVE, VERIFY_ANNOTATION};
+use crate::{
+    message_queue::machines::HOST_NAME,
+    names::{self, ARCHIVE, VERIFY_ANNOTATION},
+};
 
 /// How long a restore may take.
 const LIMIT_SECONDS: i64 = 6 * 3600;
@@ -117,7 +120,7 @@ fn machines(cluster: &Cluster) -> Option<Affinity> {
 pub(crate) fn keep_beside_broker(pod: &mut Pod, cluster: &Cluster) {
     let beside = PodAffinityTerm {
         label_selector: Some(selector(cluster)),
-        topology_key: "kubernetes.io/hostname".to_owned(),
+        topology_key: HOST_NAME.to_owned(),
         ..PodAffinityTerm::default()
     };
     pod.spec.get_or_insert_default().affinity.get_or_insert_default().pod_affinity = Some(PodAffinity {
