@@ -337,11 +337,8 @@ impl Inner {
         let replica = self.replica(shard).filter(|_| self.may_hand_to(node))?;
         let queue = QueueId::new(attachment.queue)?;
         if replica.group.machine().machine().queue(queue).is_some() {
-            let mut state = replica.group.machine();
-            let attached = state.attach(node, attachment)?;
-            // It may be the same client, whose broker has crashed: libraries that recover do not ask twice.
-            let waits = !attached && state.doubts_consumers_of(queue, |other| !self.is_within_reach(other));
-            return (!waits).then_some(attached);
+            // One in its way may be the same client, whose broker has crashed: libraries that recover do not ask twice.
+            return replica.group.machine().attach_or_wait(node, attachment, |other| !self.is_within_reach(other));
         }
         replica.serves()?;
         let was_deleted = self.catalogue(|catalogue| {

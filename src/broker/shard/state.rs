@@ -158,24 +158,30 @@ impl ShardState {
 
     /// Attaches a consumer; `None` where this replica does not lead, or does not know yet who has a queue for itself, and where
     /// it is being decided whether the queue stays. Also where those in its way may have left: until their nodes have told, or
-    /// are gone.
-    pub(crate) fn attach(&mut self, node: NodeId, attachment: &Attachment) -> Option<bool> {
+    /// are gone, and while these are away.
+    pub(crate) fn attach_or_wait(
+        &mut self,
+        node: NodeId,
+        attachment: &Attachment,
+        is_away: impl Fn(NodeId) -> bool,
+    ) -> Option<bool> {
         let lead = self.lead.as_mut()?;
         let Some(id) = QueueId::new(attachment.queue) else { return Some(false) };
         if !lead.awaited.is_empty() || lead.is_closing(id) || self.machine.is_gone(id) {
             return None;
         }
         let attached = lead.attach(id, consumer_of(node, attachment), UnderWay::default());
-        if !attached && lead.doubts_consumers_of(id, |_| false) {
+        if !attached && lead.doubts_consumers_of(id, is_away) {
             return None;
         }
         self.hand_out(id);
         Some(attached)
     }
 
-    /// Whether all consumers of a queue may have left, where this replica leads: their nodes are to tell anew, or are away.
-    pub(crate) fn doubts_consumers_of(&self, queue: QueueId, is_away: impl Fn(NodeId) -> bool) -> bool {
-        self.lead.as_ref().is_some_and(|lead| lead.doubts_consumers_of(queue, is_away))
+    /// Attaches a consumer while no node is away.
+    #[cfg(test)]
+    pub(crate) fn attach(&mut self, node: NodeId, attachment: &Attachment) -> Option<bool> {
+        self.attach_or_wait(node, attachment, |_| false)
     }
 
     pub(crate) fn detach(&mut self, key: ConsumerKey, queue: u64) {
