@@ -32,8 +32,9 @@ pub(super) struct Plan {
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
     pub(super) left: Vec<Left>,
-    /// Whether RabbitMQ has queues that its list left out, that came after it, or messages that wait for another run.
-    pub(super) misses_queues: bool,
+    /// Whether RabbitMQ has queues that its list left out, or that came after it, or messages that stay for now: in a
+    /// queue where they wait for a retry or a delay, or in an exchange that delays them.
+    pub(super) needs_another_run: bool,
 }
 
 /// An exchange to be made.
@@ -91,7 +92,7 @@ impl Plan {
         } else {
             self.leave("queue", name, format!("missed, as {why}; run the same command again"));
         }
-        self.misses_queues = true;
+        self.needs_another_run = true;
     }
 }
 
@@ -220,7 +221,7 @@ fn plan_queue(queue: &Queue, is_named: bool, plan: &mut Plan) {
         );
         plan.leave("messages", name, why);
         // A backlog that stays must not look like a move that is done.
-        plan.misses_queues |= queue.messages != Some(0);
+        plan.needs_another_run |= queue.messages != Some(0);
     }
     plan.queues.push(NewQueue {
         name: name.clone(),
@@ -266,7 +267,7 @@ fn leave_delayed(exchange: &Exchange, plan: &mut Plan) {
          node that was asked: {count}). Stop its publishers, wait until its longest delay is over, and run the same command again"
     );
     plan.leave("messages", &exchange.name, why);
-    plan.misses_queues |= exchange.messages_delayed.is_some_and(|count| count > 0);
+    plan.needs_another_run |= exchange.messages_delayed.is_some_and(|count| count > 0);
 }
 
 fn kind_is_there(kind: &str) -> bool {
@@ -428,9 +429,9 @@ mod tests {
             (r#","arguments":{"x-dead-letter-exchange":"dead"}"#, false),
         ] {
             let (all, empty, named) = (unnamed(7, more), unnamed(0, more), queue(more));
-            assert_eq!((all.queues[0].has_messages, all.misses_queues), (!waits, waits), "{more}");
+            assert_eq!((all.queues[0].has_messages, all.needs_another_run), (!waits, waits), "{more}");
             assert_eq!(why(&all).iter().any(|why| why.contains("with --queue 'q'")), waits, "{more}");
-            assert!(!empty.misses_queues && !named.misses_queues && named.queues[0].has_messages, "{more}");
+            assert!(!empty.needs_another_run && !named.needs_another_run && named.queues[0].has_messages, "{more}");
         }
     }
 
@@ -439,7 +440,7 @@ mod tests {
         let mut plan = queue("");
         plan.miss("q", "it was not listed");
         assert_eq!(why(&plan), ["at the end it has messages in RabbitMQ, or cannot be counted"]);
-        assert!(plan.misses_queues);
+        assert!(plan.needs_another_run);
     }
 
     #[test]
@@ -454,7 +455,7 @@ mod tests {
             );
             let plan = plan(&definitions(&exchanges, "[]", "[]"), &[]);
             assert!(why(&plan)[0].contains(told), "{plan:?}");
-            assert_eq!(plan.misses_queues, waits, "{more}");
+            assert_eq!(plan.needs_another_run, waits, "{more}");
         }
     }
 
@@ -467,7 +468,7 @@ mod tests {
         ] {
             let plan = queue(more);
             assert_eq!(why(&plan).iter().any(|why| why.starts_with("it expires")), expires, "{more}");
-            assert!(plan.queues[0].has_messages && !plan.misses_queues, "{more}");
+            assert!(plan.queues[0].has_messages && !plan.needs_another_run, "{more}");
         }
     }
 
@@ -555,6 +556,6 @@ mod tests {
         let plan = plan(&definitions("[]", queues, bindings), &[]);
         let left: Vec<_> = plan.left.iter().filter(|left| left.kind == "queue").map(|left| &*left.name).collect();
         assert_eq!(left, ["slipped"]);
-        assert!(plan.misses_queues);
+        assert!(plan.needs_another_run);
     }
 }

@@ -191,7 +191,8 @@ fn sentences(row: &Row) -> Vec<String> {
 
 /// Whether all is as it should be. After a copy RabbitMQ has everything still; after a move nothing is to wait for another run.
 pub(super) fn is_well(plan: &Plan, rows: &[Row], copy: bool) -> bool {
-    let is_all_moved = !plan.misses_queues && rows.iter().all(|row| row.left.messages == 0 && row.left.consumers == 0);
+    let is_all_moved =
+        !plan.needs_another_run && rows.iter().all(|row| row.left.messages == 0 && row.left.consumers == 0);
     (copy || is_all_moved)
         && !rows.iter().any(|row| row.is_in_doubt() || row.is_cut_short())
         && rows.iter().all(|row| row.verified.as_ref().is_none_or(String::is_empty))
@@ -333,7 +334,7 @@ mod tests {
 
     #[test]
     fn a_move_that_leaves_messages_or_misses_a_queue_is_not_well() {
-        let (whole, missing) = (Plan::default(), Plan { misses_queues: true, ..Plan::default() });
+        let (whole, missing) = (Plan::default(), Plan { needs_another_run: true, ..Plan::default() });
         let (moved, left) = ([row(None)], [Row { left: Count { messages: 2, consumers: 0 }, ..row(Some("")) }]);
         assert!(is_well(&whole, &moved, false));
         assert!(!is_well(&whole, &left, false));
