@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    io::IsTerminal as _,
     process::{Command, ExitCode},
     sync::{
         Mutex, PoisonError,
@@ -16,11 +15,10 @@ use std::{
 
 use clap::Parser;
 use ferrymq_simulation::{Coverage, Flaw, Outcome, simulate};
+use ferrymq_testkit::Progress;
 
 /// A seed takes a second or two. One that takes this long goes round in circles, and its process ends.
 const ENDS_WITHIN: Duration = Duration::from_secs(120);
-/// Progress is told this often.
-const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// Simulates clusters whose disks, links and clocks fail.
 #[derive(Parser)]
@@ -112,8 +110,7 @@ fn apart(seed: u64, flaw: Option<Flaw>) -> Result<Outcome, String> {
 /// What came of all seeds so far.
 struct Sum {
     began: Instant,
-    told: Instant,
-    seeds: u64,
+    progress: Progress,
     done: u64,
     confirmed: usize,
     simulated: u64,
@@ -150,9 +147,16 @@ fn many(arguments: &Arguments) -> ExitCode {
 
 impl Sum {
     fn new(seeds: u64) -> Self {
-        let now = Instant::now();
         let (coverage, failed) = (Coverage::default(), BTreeMap::new());
-        Self { began: now, told: now, seeds, done: 0, confirmed: 0, simulated: 0, coverage, failed }
+        Self {
+            began: Instant::now(),
+            progress: Progress::new(seeds),
+            done: 0,
+            confirmed: 0,
+            simulated: 0,
+            coverage,
+            failed,
+        }
     }
 
     fn add(&mut self, seed: u64, outcome: Result<Outcome, String>) {
@@ -164,16 +168,14 @@ impl Sum {
         }
         match &outcome {
             Ok(Outcome { failure: None, .. }) => {}
-            Ok(Outcome { failure: Some(failure), .. }) => println!("seed {seed} failed: {}", failure.0),
-            Err(error) => println!("{error}"),
+            Ok(Outcome { failure: Some(failure), .. }) => eprintln!("seed {seed} failed: {}", failure.0),
+            Err(error) => eprintln!("{error}"),
         }
-        if outcome.as_ref().map_or(true, |outcome| outcome.failure.is_some()) {
+        let has_failed = outcome.as_ref().map_or(true, |outcome| outcome.failure.is_some());
+        if has_failed {
             self.failed.insert(seed, outcome);
         }
-        if self.told.elapsed() >= TELL_EVERY && std::io::stdout().is_terminal() || self.done.is_multiple_of(500) {
-            self.told = Instant::now();
-            println!("{} of {} seeds in {} s", self.done, self.seeds, self.began.elapsed().as_secs());
-        }
+        self.progress.count(has_failed);
     }
 
     fn print(&self) {

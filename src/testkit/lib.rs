@@ -7,6 +7,7 @@
 //! | `history.rs`, `history/` | [`History`]: what clients saw, and which promises that breaks |
 //! | `chance.rs`, `seeded.rs` | numbers, randomness and the time of day, as they follow from a seed |
 //! | `kstatus.rs` | [`Kstatus`]: what Flux and others make of a resource |
+//! | `progress.rs` | [`Progress`]: how far a long run of seeds is |
 
 mod broker;
 mod broker_session;
@@ -17,6 +18,7 @@ mod disk_file;
 mod disk_world;
 mod history;
 mod kstatus;
+mod progress;
 mod seeded;
 
 pub use broker::FakeBroker;
@@ -25,4 +27,5 @@ pub use chance::Chance;
 pub use disk::SimulatedDisk;
 pub use history::{Broken, Event, History, MessageId};
 pub use kstatus::Kstatus;
+pub use progress::Progress;
 pub use seeded::{first_fresh_seed, follow_seed, set_time_of_day};

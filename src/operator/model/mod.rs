@@ -40,7 +40,7 @@ mod world;
 use std::{env, ops::Range, process::Command, sync::Mutex, thread};
 
 use ferrymq_allocator::Allocator;
-use ferrymq_testkit::{first_fresh_seed, follow_seed};
+use ferrymq_testkit::{Progress, first_fresh_seed, follow_seed};
 
 pub(crate) use admin::{answered_by, reached_in_memory};
 pub(crate) use flaw::Flaw;
@@ -102,11 +102,16 @@ fn run(seed: u64, wrong: Option<&Wrong>) -> (bool, String) {
 
 /// Runs seeds, several at a time, until one breaks something: that one, and what happened.
 fn first_broken(seeds: Range<u64>, wrong: Option<&Wrong>) -> Option<(u64, String)> {
+    let progress = Mutex::new(Progress::new(seeds.end - seeds.start));
     let (seeds, broken) = (Mutex::new(seeds), Mutex::new(None));
     let next = || if broken.lock().unwrap().is_none() { seeds.lock().unwrap().next() } else { None };
     let work = || {
         while let Some(seed) = next() {
-            if let (false, story) = run(seed, wrong) {
+            let (is_whole, story) = run(seed, wrong);
+            if wrong.is_none() {
+                progress.lock().unwrap().count(!is_whole);
+            }
+            if !is_whole {
                 broken.lock().unwrap().get_or_insert((seed, story));
             }
         }
