@@ -11,7 +11,11 @@ use futures::{
     future::{BoxFuture, join_all, join3},
 };
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
-use tokio::{sync::oneshot, task::coop::unconstrained, time::timeout};
+use tokio::{
+    sync::{Semaphore, oneshot},
+    task::coop::unconstrained,
+    time::timeout,
+};
 
 use super::{unanswered::MOST, *};
 use crate::{
@@ -50,17 +54,37 @@ impl Transport for Nothing {
     }
 }
 
+/// Holds up every call, until it is closed.
+struct Silent(Semaphore);
+
+impl Transport for Silent {
+    fn call(
+        &self,
+        node: NodeId,
+        _: Lane,
+        _: GroupId,
+        _: Bytes,
+        _: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, TransportError>> {
+        Box::pin(self.0.acquire().map(move |_| Err(TransportError::Unreachable { node, reason: "cut".into() })))
+    }
+}
+
 const IN_TIME: Duration = Duration::from_secs(10);
 /// The last entry that [`entries`] has.
 const LAST: u64 = 7;
 
 /// It ticks every two milliseconds, and gives up a heartbeat after 300.
 async fn open(disk: &SimulatedDisk, defaults: Config) -> Arc<Group<Nothing>> {
+    open_over(Arc::new(Nothing), disk, defaults).await
+}
+
+async fn open_over(transport: Arc<dyn Transport>, disk: &SimulatedDisk, defaults: Config) -> Arc<Group<Nothing>> {
     let options = Options { segment_bytes: 1 << 20, ..Options::default() };
     let store = Arc::new(Store::open(Arc::new(disk.clone()), PathBuf::from("/data"), options).unwrap());
     let [heartbeat, least, most] = [10, 30, 60].map(Duration::from_millis);
     let timing = Timing { heartbeat, election: (least, most), ..Timing::default() };
-    Group::open_with(7, 1, store, Arc::new(Nothing), Arc::new(Mutex::new(Nothing)), timing, defaults).await.unwrap()
+    Group::open_with(7, 1, store, transport, Arc::new(Mutex::new(Nothing)), timing, defaults).await.unwrap()
 }
 
 fn encoded(request: &AppendEntriesRequest<Types>) -> Bytes {
@@ -304,5 +328,32 @@ async fn cleaning_is_told_by_how_much_less_is_needed_than_before() {
     let after = group.store.to_clean();
     assert!(after.needed < before.needed);
     assert_eq!((before.fallen, after.fallen), (0, before.needed - after.needed));
+    group.stop().await;
+}
+
+/// Else its log holds the journal's oldest segment, and all behind that, until the group has a leader again.
+#[tokio::test]
+async fn a_purge_that_a_leader_has_put_off_is_made_once_it_leads_no_more() {
+    let silent = Arc::new(Silent(Semaphore::new(0)));
+    let group = open_over(silent.clone(), &SimulatedDisk::new(1), Config::default()).await;
+    let (alone, wait) = (BTreeSet::from([1]), group.raft.wait(Some(IN_TIME)));
+    group.initialize(alone.clone()).await.unwrap();
+    timeout(IN_TIME, group.leadership().wait_for(|now| now.leading)).await.unwrap().unwrap();
+    group.raft.runtime_config().elect(false);
+    // All of the log is on its way to the learner from now on.
+    group.reconfigure(&alone, &BTreeSet::from([2])).await.unwrap();
+    wait.applied_index(Some(2), "the learner").await.unwrap();
+    group.shorten(u64::MAX).await.unwrap();
+    wait.metrics(|now| now.snapshot == now.last_applied, "a snapshot").await.unwrap();
+    group.shorten(u64::MAX).await.unwrap();
+
+    let later =
+        AppendEntriesRequest { vote: vote(9, 2, true), prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    timeout(IN_TIME, group.raft.append_entries(later)).await.unwrap().unwrap();
+    let before = wait.metrics(|now| now.replication.is_none(), "it leads no more").await.unwrap();
+    silent.0.close();
+    assert_eq!(before.purged, None);
+    group.shorten(u64::MAX).await.unwrap();
+    wait.purged(before.snapshot, "the purge").await.unwrap();
     group.stop().await;
 }

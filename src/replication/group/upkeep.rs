@@ -26,6 +26,8 @@ const ENTRIES_HELD: u64 = 262_144;
 pub(crate) struct Upkeep {
     /// Bytes that it had taken when the last snapshot was made.
     snapshot_at: u64,
+    /// The term in which a purge was last asked for once more, and up to which entry.
+    asked_again: (u64, u64),
     /// It was given back, and may be another one's.
     pub(super) closed: bool,
 }
@@ -74,10 +76,11 @@ impl<M: Machine> Group<M> {
         let much = grown.saturating_sub(upkeep.snapshot_at) >= SNAPSHOT_AFTER_BYTES.max(self.snapshot.size());
         let many = SNAPSHOT_AFTER_ENTRIES.max((self.snapshot.size() >> 20) * SNAPSHOT_AFTER_ENTRIES_A_MIB);
         // Where a majority is away nothing is committed, and what holds the segment stays: its state is on the disk already.
-        let (snapshot, has_changed) = {
+        let (snapshot, has_changed, may_be_put_off) = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
-            (now.snapshot.map_or(0, |id| id.index), now.snapshot < now.last_applied)
+            let may_be_put_off = now.replication.is_none() && now.purged < now.snapshot;
+            (now.snapshot.map_or(0, |id| id.index), now.snapshot < now.last_applied, may_be_put_off)
         };
         // Cleaning comes first, so that the journal takes no more for another replica than it may anyway.
         let can_spare = !is_in_the_way && entries < many + ENTRIES_HELD && !self.store.is_short_of_space();
@@ -96,6 +99,11 @@ impl<M: Machine> Group<M> {
         let upto = snapshot.saturating_sub(keep).min(held_after.unwrap_or(u64::MAX));
         if self.purged_to.fetch_max(upto, Ordering::Relaxed) < upto {
             self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
+        } else if may_be_put_off && upto > 0 && upto == snapshot && upkeep.asked_again != (term, upto) {
+            // A leader puts off the purge of entries that it is sending, and openraft does not come back to that when it leads no
+            // more. It heeds only who asks for more than before, and purges nothing beyond its snapshot.
+            upkeep.asked_again = (term, upto);
+            self.raft.trigger().purge_log(upto + 1).await.map_err(io::Error::other)?;
         }
         Ok(())
     }
