@@ -206,11 +206,14 @@ impl<M: Machine> Group<M> {
     /// By itself it would cut off all that it does not know to be committed, which after a start is all behind the replica's own
     /// snapshot, and before the state is written: killed in between, the replica would vote without entries that were committed,
     /// and know the members of long ago. What is doubtful of the rest goes once the state is on the disk: see `cut_doubtful`.
-    fn cut_before_install(&self, vote: Vote, meta: &SnapshotMeta) -> Option<AppendEntriesRequest<Types>> {
-        let state = meta.last_log_id?;
-        let logged = self.log.index().slot(state.index)?.term;
+    ///
+    /// Until the replica has the sender's vote, an earlier leader can still put another entry there: so it is made then in any case.
+    pub(super) fn cut_before_install(&self, vote: Vote, meta: &SnapshotMeta) -> Option<AppendEntriesRequest<Types>> {
+        let (state, index) = (meta.last_log_id?, self.log.index());
+        let has_another = index.slot(state.index).is_some_and(|slot| slot.term != state.leader_id.term);
+        let may_get_another = index.vote() != Some(vote);
         let cut = AppendEntriesRequest { vote, prev_log_id: Some(state), entries: Vec::new(), leader_commit: None };
-        (logged != state.leader_id.term).then_some(cut)
+        (has_another || may_get_another).then_some(cut)
     }
 
     /// Forgets all that has come in of snapshots, of a replica that has nothing else.

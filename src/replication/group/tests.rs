@@ -21,7 +21,7 @@ use super::{unanswered::MOST, *};
 use crate::{
     Applied, Lane, State, StateReader, TransportError,
     network::APPEND,
-    types::{Entry, Payload, log_id, vote},
+    types::{Entry, Payload, SnapshotMeta, StoredMembership, log_id, vote},
 };
 
 /// Keeps nothing, and reaches nobody.
@@ -355,5 +355,23 @@ async fn a_purge_that_a_leader_has_put_off_is_made_once_it_leads_no_more() {
     assert_eq!(before.purged, None);
     group.shorten(u64::MAX).await.unwrap();
     wait.purged(before.snapshot, "the purge").await.unwrap();
+    group.stop().await;
+}
+
+/// Openraft would cut off all that it does not know to be committed, before the state is written.
+#[tokio::test]
+async fn an_entry_that_an_earlier_leader_puts_at_the_end_of_a_state_just_before_it_is_installed_is_cut_off_alone() {
+    let group = open(&SimulatedDisk::new(1), Config::default()).await;
+    group.handle(entries(0)).await.unwrap();
+    let meta = SnapshotMeta { last_log_id: Some(log_id(2, LAST)), last_membership: StoredMembership::default() };
+    let sender = vote(2, 3, true);
+
+    let cut = group.cut_before_install(sender, &meta).expect("the earlier leader is not shut out yet");
+    group.handle(entries(LAST)).await.unwrap();
+    group.raft.append_entries(cut).await.unwrap();
+    group.handle(entries(LAST)).await.unwrap();
+
+    assert_eq!(group.log.index().last(), Some(log_id(1, LAST - 1)));
+    assert!(group.cut_before_install(sender, &meta).is_none());
     group.stop().await;
 }
