@@ -342,6 +342,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                     self.session.heard();
                     Poll::Ready(Ok(()))
                 }
+                // Nothing says that such a socket ever comes to its end.
+                Poll::Pending if self.wire.is_broken() => self.poll_gone(cx),
                 other => other,
             }
         })
@@ -492,8 +494,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             }
             self.tell_confirms();
             self.settle_now();
-            if let Poll::Ready(Err(error)) = self.wire.poll_write(cx) {
-                return Poll::Ready(error.into());
+            if self.wire.write_or_discard(cx) {
+                self.channels.open().for_each(|channel| channel.is_abandoned = true);
             }
             // What comes for it may be there already.
             if !self.tell_passed_on() {
@@ -555,9 +557,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                 // Where something waits to be written, the socket is full, and a heartbeat would not get through.
                 if self.wire.output.is_empty() {
                     self.wire.output.heartbeat();
-                    if let Poll::Ready(Err(error)) = self.wire.poll_write(cx) {
-                        return Poll::Ready(error.into());
-                    }
+                    // It is written in the next turn.
+                    cx.waker().wake_by_ref();
                 }
                 speak_at = now + interval / 2;
             }

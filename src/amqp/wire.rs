@@ -61,6 +61,8 @@ pub(crate) struct Wire<T> {
     /// When that lets go of its spare room, where it may have some.
     spare_until: Option<Pin<Box<Sleep>>>,
     unflushed: bool,
+    /// Why a write of an open connection has failed. What it has to write is thrown away after that.
+    failure: Option<io::ErrorKind>,
     /// Bytes that were written in all.
     pub(crate) written: u64,
     pub(crate) last_read: Instant,
@@ -82,6 +84,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             output: Output::default(),
             spare_until: None,
             unflushed: false,
+            failure: None,
             written: 0,
             last_read: now,
             last_written: now,
@@ -155,7 +158,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
 
     /// Whether the client has gone, as far as that can be told without reading all that it sent.
     pub(crate) fn has_gone(&self) -> bool {
-        (self.has_gone)(&self.socket)
+        self.is_broken() || (self.has_gone)(&self.socket)
+    }
+
+    /// Whether the client gets nothing any more.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.failure.is_some()
     }
 
     /// Reads once. Nothing read is [`Stop::Gone`]. Never ready for a stranger that has sent all that it may.
@@ -190,7 +198,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         }
         let count = ready!(read)?;
         if count == 0 {
-            return Poll::Ready(Err(Stop::Gone));
+            // The system tells an error only once.
+            return Poll::Ready(Err(self.failure.map_or(Stop::Gone, |kind| Stop::Socket(kind.into()))));
         }
         self.allowance = self.allowance.map(|bytes| bytes.saturating_sub(count));
         if count == spare {
@@ -219,8 +228,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         self.idle = Some(idle);
     }
 
+    /// Writes what the socket takes, and throws all away once that has failed: what the client sent before it went can still
+    /// be read. Gives whether it has failed just now.
+    pub(crate) fn write_or_discard(&mut self, cx: &mut Context<'_>) -> bool {
+        let was_broken = self.is_broken();
+        if !was_broken {
+            let Poll::Ready(Err(error)) = self.poll_write(cx) else { return false };
+            self.failure = Some(error.kind());
+        }
+        self.written += std::mem::take(&mut self.output).len() as u64;
+        !was_broken
+    }
+
     /// Writes until nothing is left or the socket takes no more.
-    pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let written = self.poll_output(cx);
         if self.output.may_have_spare_room() {
             self.poll_spare_room(cx);

@@ -33,7 +33,7 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     }
     let _counted = Some(OpenChannel::new(&link.settings.counts));
     // Where this has waited behind a request, a close that came meanwhile has not found the channel to mark.
-    let is_abandoned = link.ended.is_some() || link.channels.has_close_behind(number);
+    let is_abandoned = link.ended.is_some() || link.wire.is_broken() || link.channels.has_close_behind(number);
     let channel = Channel { is_abandoned, _counted, _memory: memory, ..Channel::default() };
     link.channels.put(number, Place::Open(Box::new(channel)));
     link.share_anew();

@@ -1,11 +1,14 @@
-//! Clients that have gone while their publishes are held back: what they leave behind keeps up no alarm.
+//! Clients that have gone while their publishes are held back: what they leave behind is done, and keeps up no alarm.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
-use ferrymq_amqp::{Settings, codec::ConnectionClose};
+use ferrymq_amqp::{
+    Settings,
+    codec::{BasicGet, ChannelOpen, ConnectionClose},
+};
 use ferrymq_core::{Memory, Work};
 use ferrymq_testkit::FakeBroker;
 use tokio::time::sleep;
@@ -69,4 +72,31 @@ async fn who_closes_behind_a_publish_needs_no_memory_until_it_gives_up_on_the_an
     assert_eq!(broker.sessions(), 0);
     // It is not told that all was done.
     client.socket_closed().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_client_sent_is_done_and_nothing_is_lost_to_it_though_a_write_fails() {
+    let broker = FakeBroker::new();
+    let mut client = Client::with_channel(&broker).await;
+    client.open(2).await;
+    client.declare(1, "in").await;
+    client.publish(1, "in", b"stays").await;
+    client.declare(1, "out").await;
+    broker.hold_publishes();
+    client.publish(1, "out", b"waits").await;
+    broker.publishes_are_waiting(1).await;
+
+    // None of this is read before the client is to be told of the alarm.
+    client.publish(1, "out", b"behind").await;
+    client.send(3, ChannelOpen::default()).await;
+    for channel in [2, 3] {
+        client.send(channel, BasicGet { queue: "in".into(), no_ack: true, ..Default::default() }).await;
+    }
+    drop(client.socket);
+    broker.block("low on disk");
+    // The write fails meanwhile.
+    let _other = Client::with_channel(&broker).await;
+    broker.unblock();
+    client.server.await.unwrap();
+    assert_eq!([broker.depth("out"), broker.depth("in")], [Some((2, 0)), Some((1, 0))]);
 }
