@@ -286,7 +286,15 @@ pub(crate) enum Notice {
     /// I lead these shards, in these terms.
     /// `epoch` counts how often what you hold was released or doubted: tell anew what your consumers hold where it changes.
     /// `time` is that of my clock, in milliseconds since 1970; 0 where it is not told.
-    Leads { shards: Vec<(u32, u64)>, alarm: Option<Shortage>, accepts: bool, epoch: u64, time: u64 },
+    /// `is_short_of_memory` tells that also where the `alarm` is for my disk; an earlier version leaves it out.
+    Leads {
+        shards: Vec<(u32, u64)>,
+        alarm: Option<Shortage>,
+        accepts: bool,
+        epoch: u64,
+        time: u64,
+        is_short_of_memory: bool,
+    },
     /// What became of the requests of your run: each took effect, or another one is wanted first.
     Outcomes { shard: u32, run: u64, outcomes: Vec<(u64, Option<u64>)> },
     /// What my consumers hold, for the leader of this term.

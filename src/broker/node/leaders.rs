@@ -48,6 +48,8 @@ struct Other {
     /// The shards that it leads, by what it told last.
     leads: BTreeSet<u32>,
     alarm: Option<Shortage>,
+    /// Whatever its alarm is for.
+    is_short_of_memory: bool,
     accepts: bool,
     /// How often this node has released or doubted what the other holds: it is to tell anew then.
     released: u64,
@@ -131,10 +133,18 @@ impl Leaders {
         self.other(node, |other| other.accepts)
     }
 
+    /// A node told whether it has too much in memory.
+    pub(super) fn note_memory(&self, node: NodeId, is_short: bool) {
+        self.other(node, |other| other.is_short_of_memory = is_short);
+    }
+
     /// What one of the nodes has too little of, where that counts.
     fn any_alarm(&self, counts: impl Fn(NodeId, Shortage) -> bool) -> Option<(NodeId, Shortage)> {
         let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut alarms = others.iter().filter_map(|(node, other)| Some((*node, other.alarm?)));
+        let mut alarms = others.iter().flat_map(|(node, other)| {
+            let memory = other.is_short_of_memory.then_some(Shortage::Memory);
+            other.alarm.into_iter().chain(memory).map(move |shortage| (*node, shortage))
+        });
         alarms.find(|(node, shortage)| counts(*node, *shortage))
     }
 }
@@ -152,8 +162,8 @@ impl Inner {
     pub(super) fn leads(&self, epoch: u64) -> Notice {
         let may_begin_again = |shard| self.shard_record(shard).is_some_and(|it| !it.begun);
         let shards = self.led().into_iter().filter(|(shard, _)| !may_begin_again(*shard)).collect();
-        let accepts = self.willingness.accepts();
-        Notice::Leads { shards, alarm: self.shortage(), accepts, epoch, time: task::time_of_day() }
+        let (accepts, is_short_of_memory) = (self.willingness.accepts(), self.is_over_high_water());
+        Notice::Leads { shards, alarm: self.shortage(), accepts, epoch, time: task::time_of_day(), is_short_of_memory }
     }
 
     /// The shards that this node leads, with their terms.
@@ -374,8 +384,8 @@ impl Inner {
         self.leaders.other(node, |other| other.starts = other.starts.saturating_sub(1));
     }
 
-    /// What this node has too little of.
-    pub(super) fn shortage(&self) -> Option<Shortage> {
+    /// What this node has too little of: of both, the disk.
+    fn shortage(&self) -> Option<Shortage> {
         let disk = self.store.is_short_of_space().then_some(Shortage::Disk);
         disk.or_else(|| self.is_over_high_water().then_some(Shortage::Memory))
     }
@@ -386,7 +396,7 @@ impl Inner {
         self.store.is_short_of_space() || self.leaders.any_alarm(counts).is_some()
     }
 
-    fn is_over_high_water(&self) -> bool {
+    pub(super) fn is_over_high_water(&self) -> bool {
         // That another node is short makes this one no shorter.
         self.memory_alarm.look((self.settings.memory_used)(), self.settings.memory_high_water)
     }

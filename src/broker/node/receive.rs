@@ -122,7 +122,8 @@ impl Inner {
 
     pub(super) fn on_notice(&self, from: NodeId, notice: Notice) {
         match notice {
-            Notice::Leads { shards, alarm, accepts, epoch, time } => {
+            Notice::Leads { shards, alarm, accepts, epoch, time, is_short_of_memory } => {
+                self.leaders.note_memory(from, is_short_of_memory);
                 self.clocks.learn(from, time);
                 // Not only by upkeep, which may be opening replicas for long while the first of them lead.
                 self.set_clocks();

@@ -122,8 +122,8 @@ mod tests {
     use crate::{
         link::Attachment,
         node::{
-            Deletion, Only, QueuePlace,
-            fixture::{lead_catalogue, leader_with, message, session_at, settings, until},
+            Deletion, Only, QueuePlace, Settings,
+            fixture::{lead_catalogue, leader_with, message, node, open_lanes, session_at, settings, until},
         },
         session::Session,
     };
@@ -154,6 +154,23 @@ mod tests {
         })
         .await;
         (node, session)
+    }
+
+    #[tokio::test]
+    async fn a_full_disk_hides_no_shortage_of_memory() {
+        let disk = SimulatedDisk::new(1);
+        let (short, ..) = leader_with(Settings { memory_used: Arc::new(|| 2 << 20), ..settings(&disk) }).await;
+        disk.set_capacity(Some(disk.used() + (1 << 19)));
+        until(|| short.store.is_short_of_space()).await;
+        let figures = short.statistics();
+        assert!(figures.short_of_disk && figures.short_of_memory);
+
+        let other = node().await;
+        let _listening = open_lanes(&other, |_| true).await;
+        other.reach.connected(2, true);
+        until(|| other.is_within_reach(2)).await;
+        other.on_notice(2, short.leads(0));
+        assert!(other.is_any_disk_short() && other.memory().is_short_elsewhere());
     }
 
     #[tokio::test]

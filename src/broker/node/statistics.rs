@@ -7,11 +7,7 @@ use ferrymq_queue::QueueId;
 use ferrymq_replication::GroupView;
 
 use super::{Inner, ScrubFigures};
-use crate::{
-    catalogue::CATALOGUE_GROUP,
-    counters::Count,
-    link::{QueueCounts, Shortage},
-};
+use crate::{catalogue::CATALOGUE_GROUP, counters::Count, link::QueueCounts};
 
 /// A node in figures. All that is counted begins with 0 when it is started.
 #[derive(Debug, Clone, Default)]
@@ -162,7 +158,7 @@ impl Inner {
     /// queues: call it where blocking is allowed.
     pub(super) fn statistics(&self) -> Statistics {
         let peers = self.links.peers();
-        let shortage = self.shortage();
+        let (short_of_memory, short_of_disk) = (self.is_over_high_water(), self.store.is_short_of_space());
         // Before the others, whose locks are held until all of them are there: logins and publishers would wait for every shard.
         let (shards, queues, journal) = (self.shard_counts(), self.queue_totals(), self.store.journal_statistics());
         let scrub = *self.scrub_figures();
@@ -178,8 +174,8 @@ impl Inner {
             messages: self.message_counts(),
             logins_refused: self.counters().total(Count::LoginsRefused),
             publishers_blocked: self.blocked.borrow().is_some(),
-            short_of_memory: shortage == Some(Shortage::Memory),
-            short_of_disk: shortage == Some(Shortage::Disk),
+            short_of_memory,
+            short_of_disk,
             memory_used: (self.settings.memory_used)(),
             memory_high_water: self.settings.memory_high_water,
             shards,

@@ -534,7 +534,11 @@ mod tests {
         assert!(!is_ahead(1));
         for other in [2, 3] {
             let time = time_of_day() + 2 * HOUR;
-            node.on_notice(other, Notice::Leads { shards: Vec::new(), alarm: None, accepts: true, epoch: 0, time });
+            let (shards, is_short_of_memory) = (Vec::new(), false);
+            node.on_notice(
+                other,
+                Notice::Leads { shards, alarm: None, accepts: true, epoch: 0, time, is_short_of_memory },
+            );
         }
         assert!(is_ahead(1), "it was open when they told their time");
         node.open_replica(2, None).await.unwrap();
