@@ -9,7 +9,7 @@ use std::{pin::pin, time::Duration};
 use futures::future::{Either, select};
 use tokio::time::{Instant, sleep};
 
-/// The steady clocks of two machines differ in speed by less than one part in so many.
+/// The steady clocks of two machines differ in speed by less than one part in so many, except while one is being put right.
 const DRIFT: u32 = 1000;
 
 /// The time of a connection, at the node that was dialled.
@@ -56,8 +56,13 @@ impl Default for TheirTime {
 
 impl TheirTime {
     /// A pong has told it, in milliseconds. One that was long on its way tells nothing new.
-    pub(super) fn learn(&mut self, time: u64) {
-        *self = Self { was: self.at_least().max(Duration::from_millis(time)), at: Instant::now() };
+    ///
+    /// It is no later there than by the `round_trip` of its ping, where that is known: so what this node's clock has gained on
+    /// the other is not carried on.
+    pub(super) fn learn(&mut self, time: u64, round_trip: Option<Duration>) {
+        let told = Duration::from_millis(time);
+        let at_most = told.saturating_add(round_trip.unwrap_or(Duration::MAX));
+        *self = Self { was: self.at_least().clamp(told, at_most), at: Instant::now() };
     }
 
     /// The deadline of a call that is waited for so long from now.
@@ -195,10 +200,10 @@ mod tests {
         let mut theirs = TheirTime::default();
         advance(SECOND * 1000).await;
         assert_eq!(theirs.deadline(LIMIT), 1_004_000);
-        theirs.learn(1_000_000);
+        theirs.learn(1_000_000, None);
         assert_eq!(theirs.deadline(LIMIT), 1_005_000);
         advance(SECOND * 10).await;
-        theirs.learn(1_000_500);
+        theirs.learn(1_000_500, Some(SECOND * 10));
         assert_eq!(theirs.deadline(LIMIT), 1_014_990);
     }
 }

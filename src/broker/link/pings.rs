@@ -56,9 +56,12 @@ impl Pings {
         state.round_trips.push_back(last_sent.elapsed() + PING * later);
     }
 
-    /// An answer has told the time of the connection.
+    /// The answer that has just come has told the time of the connection.
     pub(super) fn learn_time(&self, time: u64) {
-        self.state().their_time.learn(time);
+        let mut state = self.state();
+        // Only of the last one is it known exactly when it went out.
+        let round_trip = state.last_sent.filter(|_| state.unanswered == 0).map(|sent| sent.elapsed());
+        state.their_time.learn(time, round_trip);
     }
 
     /// The deadline of a call that is waited for so long from now, in the time of the connection.
@@ -111,6 +114,22 @@ mod tests {
     use super::*;
 
     const LIMIT: Duration = Duration::from_millis(200);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_is_not_late_by_what_this_clock_has_gained_on_the_other() {
+        let pings = Pings::default();
+        advance(Duration::from_secs(60)).await;
+        pings.sent();
+        pings.sent();
+        advance(Duration::from_millis(10)).await;
+        // For all that is known, this one is old.
+        pings.answered();
+        pings.learn_time(55_000);
+        assert_eq!(pings.deadline(LIMIT), 60_149);
+        pings.answered();
+        pings.learn_time(55_000);
+        assert_eq!(pings.deadline(LIMIT), 55_210);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_slow_after_many_late_answers_on_end_and_until_one_is_in_time() {
