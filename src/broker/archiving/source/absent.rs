@@ -20,7 +20,7 @@ pub async fn absent_shards(archive: &Archive) -> Result<BTreeSet<u32>, SourceErr
     let Some(from) = source(archive, CATALOGUE_GROUP, Upto::Latest).await? else {
         return Ok(BTreeSet::from([CATALOGUE_GROUP]));
     };
-    let (machine, _) = replay_catalogue(archive, &from, false, &mut Vec::new()).await?;
+    let machine = replay_catalogue(archive, &from, false, &mut Vec::new()).await?.machine;
     let needed: Vec<u32> = not_archived(&machine.catalogue, &BTreeMap::new()).collect();
     let mut absent = BTreeSet::new();
     for shard in needed {

@@ -4,27 +4,82 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_archive::{Archive, Base, Entry, LogPart, StateDigest};
-use ferrymq_replication::{Applied, Machine as _, StateReader};
+use ferrymq_replication::{Applied, Machine as _, StateReader, task};
 use futures::StreamExt as _;
 
-use super::base_before;
+use super::{base_before, ends::is_endless};
 use crate::{
     archiving::{Replay, ReplayError, SourceError, read_to_restore},
-    catalogue::{CatalogueMachine, ShardSource},
+    catalogue::{CatalogueMachine, ShardSource, Upto},
     node::OUTGROWN,
 };
 
 /// The most bytes of a catalogue's state.
 const MOST_STATE_BYTES: u64 = 1 << 30;
 
-/// The catalogue as it was; and which shards took the places of which that were given up, from its base on, as it forgets that
-/// once they have begun. What is left out of it is added to `missing`.
+/// A catalogue, as far as it is replayed.
+pub(super) struct Replayed {
+    pub(super) machine: CatalogueMachine,
+    /// Which shards took the places of which that were given up, from its base on, as it forgets that once they have begun.
+    pub(super) heirs: BTreeMap<u32, u32>,
+    /// What it is made of, where more of that may be archived yet, and nothing of its log was left out.
+    pub(super) endless: Option<ShardSource>,
+    /// The entry that comes next.
+    next: u64,
+}
+
+impl Replayed {
+    /// Goes on up to the end of a source that has the same base.
+    pub(super) async fn go_on(
+        &mut self,
+        archive: &Archive,
+        source: &ShardSource,
+        allow_partial: bool,
+        missing: &mut Vec<String>,
+    ) -> Result<(), SourceError> {
+        if matches!(source.upto, Upto::Index(last) if last < self.next) {
+            return Ok(());
+        }
+        let replay = Replay::open(archive, source).await.map_err(of_replay)?;
+        self.take_log(&replay, allow_partial, missing).await
+    }
+
+    async fn take_log(
+        &mut self,
+        replay: &Replay,
+        allow_partial: bool,
+        missing: &mut Vec<String>,
+    ) -> Result<(), SourceError> {
+        let mut parts = replay.parts(self.next);
+        while let Some(part) = parts.next().await {
+            match part {
+                Ok(part) => {
+                    self.next = part.next();
+                    apply(&mut self.machine, part, &mut self.heirs)?;
+                }
+                // It may be read the next time.
+                Err(ReplayError::Archive(error)) if !error.is_lost() => return Err(error.into()),
+                Err(error) if allow_partial => {
+                    missing
+                        .push(format!("{error}; all that was declared from there on is left out, with its messages"));
+                    self.endless = None;
+                }
+                Err(error) => return Err(of_replay(error)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The catalogue as it was. What is left out of it is added to `missing`.
 pub(super) async fn replay_catalogue(
     archive: &Archive,
     source: &ShardSource,
     allow_partial: bool,
     missing: &mut Vec<String>,
-) -> Result<(CatalogueMachine, BTreeMap<u32, u32>), SourceError> {
+) -> Result<Replayed, SourceError> {
+    // Asked first: the time that is wanted may come while the log is read.
+    let may_go_on = is_endless(source.upto, task::time_of_day());
     let (mut machine, _) = CatalogueMachine::new();
     let mut from = source.clone();
     let replay = loop {
@@ -47,20 +102,10 @@ pub(super) async fn replay_catalogue(
         }
         from.base = base_before(archive, &from).await?;
     };
-    let mut heirs = machine.catalogue.heirs.clone();
-    let mut parts = replay.parts(replay.first());
-    while let Some(part) = parts.next().await {
-        match part {
-            Ok(part) => apply(&mut machine, part, &mut heirs)?,
-            // It may be read the next time.
-            Err(ReplayError::Archive(error)) if !error.is_lost() => return Err(error.into()),
-            Err(error) if allow_partial => {
-                missing.push(format!("{error}; all that was declared from there on is left out, with its messages"));
-            }
-            Err(error) => return Err(of_replay(error)),
-        }
-    }
-    let now = StateDigest::of(&machine.saved());
+    let heirs = machine.catalogue.heirs.clone();
+    let mut replayed = Replayed { machine, heirs, endless: may_go_on.then_some(from), next: replay.first() };
+    replayed.take_log(&replay, allow_partial, missing).await?;
+    let now = StateDigest::of(&replayed.machine.saved());
     if let Some(then) = source.digest.as_ref().filter(|then| StateDigest::differ(then, &now)) {
         let different = format!("the catalogue is not as it was backed up: its digest is {now}, and was {then}");
         if !allow_partial {
@@ -68,7 +113,7 @@ pub(super) async fn replay_catalogue(
         }
         missing.push(different);
     }
-    Ok((machine, heirs))
+    Ok(replayed)
 }
 
 fn apply(machine: &mut CatalogueMachine, part: LogPart, heirs: &mut BTreeMap<u32, u32>) -> Result<(), SourceError> {

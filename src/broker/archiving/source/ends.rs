@@ -6,24 +6,54 @@ use ferrymq_archive::{Archive, ArchiveError};
 use ferrymq_replication::task;
 use futures::{StreamExt as _, future::try_join_all, stream};
 
-use super::shard::reaches;
+use super::{catalogue::Replayed, not_archived, shard::reaches};
 use crate::{
-    archiving::{Replay, ReplayError},
-    catalogue::{ShardSource, Upto},
+    archiving::{Replay, ReplayError, SourceError},
+    catalogue::{CATALOGUE_GROUP, Catalogue, ShardSource, Upto},
 };
+
+/// Whether what is confirmed now would still be wanted.
+pub(super) fn is_endless(upto: Upto, now: u64) -> bool {
+    match upto {
+        Upto::Index(_) => false,
+        Upto::Time(time) => time > now,
+        Upto::Latest => true,
+    }
+}
+
+/// Has these shards and their catalogue end where their archives do now. The catalogue was read before them, maybe minutes ago, and
+/// messages may have been passed on to a queue that was declared since. Gives whether these are still the sources that it needs.
+pub(super) async fn end_together(
+    archive: &Archive,
+    replayed: &mut Replayed,
+    sources: &mut BTreeMap<u32, ShardSource>,
+    allow_partial: bool,
+    missing: &mut Vec<String>,
+) -> Result<bool, SourceError> {
+    let before = shards_of(&replayed.machine.catalogue, sources);
+    sources.extend(replayed.endless.clone().map(|source| (CATALOGUE_GROUP, source)));
+    fix_ends(archive, sources).await?;
+    if let Some(end) = sources.remove(&CATALOGUE_GROUP) {
+        replayed.go_on(archive, &end, allow_partial, missing).await?;
+    }
+    Ok(before == shards_of(&replayed.machine.catalogue, sources))
+}
+
+/// What sources are chosen by: for each shard, whose place it is yet to take, and whether it needs a source and has none.
+fn shards_of(catalogue: &Catalogue, sources: &BTreeMap<u32, ShardSource>) -> Vec<(u32, Option<u32>, bool)> {
+    let absent: Vec<u32> = not_archived(catalogue, sources).collect();
+    let shards = catalogue.records.shards.keys();
+    shards.map(|shard| (*shard, catalogue.heirs.get(shard).copied(), absent.contains(shard))).collect()
+}
 
 /// Has these shards end where their archives do now. The other cluster may still run, and each is restored in its own time: one
 /// that ends later can have the acknowledgement of a message that was passed on to one that ends before it came.
 ///
 /// One whose end is not known stays as it is: whoever replays it names what is lost, and takes that where it is put back.
 /// So does one that is wanted up to a time that is past: what is archived late of that time still belongs to it.
-pub(super) async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -> Result<(), ArchiveError> {
+async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -> Result<(), ArchiveError> {
     let (mut endless, now) = (sources.clone(), task::time_of_day());
-    endless.retain(|_, source| match source.upto {
-        Upto::Index(_) => false,
-        Upto::Time(time) => time > now,
-        Upto::Latest => true,
-    });
+    endless.retain(|_, source| is_endless(source.upto, now));
     let opened =
         stream::iter(endless).map(|(shard, source)| async move { (shard, Replay::open(archive, &source).await) });
     let opened: Vec<_> = opened.buffer_unordered(4).collect().await;
@@ -56,13 +86,16 @@ pub(super) async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, Shar
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_archive::{Base, LogPart};
+    use ferrymq_archive::{Base, Entry, LogPart};
     use tempfile::TempDir;
 
     use super::*;
-    use crate::archiving::{
-        fixture::{archive_in, base_at, commands_at, formed_at},
-        source::{RestoreTarget, find},
+    use crate::{
+        archiving::{
+            fixture::{archive_in, base_at, commands_at, formed_at},
+            source::{RestoreTarget, catalogue::replay_catalogue, find},
+        },
+        catalogue::{CatalogueMachine, Command},
     };
 
     fn two_entries(group: u32, first: u64) -> LogPart {
@@ -74,6 +107,48 @@ mod tests {
         let replay = Replay::open(archive, source).await.unwrap();
         let parts: Vec<_> = replay.parts(replay.first()).map(Result::unwrap).collect().await;
         parts.last().map_or(replay.first(), LogPart::next)
+    }
+
+    fn declare() -> Command {
+        let (virtual_host, name) = ("/".to_owned(), "a".to_owned());
+        let (durable, auto_delete, exclusive, mirrors) = (true, false, None, None);
+        Command::DeclareQueue { virtual_host, name, durable, auto_delete, exclusive, mirrors }
+    }
+
+    /// The catalogue of a restore during which these commands are archived at 20, and whether it can do without more sources.
+    async fn ended_after(commands: Vec<Command>, upto: Upto) -> (Replayed, bool) {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        formed_at(10, &archive).await;
+        let source = ShardSource { group: CATALOGUE_GROUP, base: None, upto, digest: None };
+        let (mut sources, mut missing) = (BTreeMap::new(), Vec::new());
+        let mut replayed = replay_catalogue(&archive, &source, false, &mut missing).await.unwrap();
+        let entry =
+            |command: &Command| Entry { term: 1, time: 20, command: Some(CatalogueMachine::encode(command).unwrap()) };
+        let entries = commands.iter().map(entry).collect();
+        archive.put_log(LogPart { group: CATALOGUE_GROUP, first: 1, term_before: 1, entries }).await.unwrap();
+        let serve = end_together(&archive, &mut replayed, &mut sources, false, &mut missing).await.unwrap();
+        assert!(sources.is_empty() && missing.is_empty(), "{sources:?} {missing:?}");
+        (replayed, serve)
+    }
+
+    /// A worker may have passed messages on to it, and their acknowledgements are restored.
+    #[tokio::test]
+    async fn a_queue_is_restored_that_was_declared_while_the_shards_were_looked_for() {
+        let tomorrow = task::time_of_day() + 24 * 3_600_000;
+        for upto in [Upto::Latest, Upto::Time(tomorrow)] {
+            let (replayed, serve) = ended_after(vec![declare()], upto).await;
+            assert!(serve, "{upto:?}");
+            assert_eq!(replayed.machine.catalogue.queues_of_shard(1).len(), 1, "{upto:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn sources_do_not_serve_where_a_shard_was_begun_or_replaced_while_they_were_looked_for() {
+        let begun = vec![declare(), Command::ShardBegun { shard: 1 }];
+        for commands in [begun, vec![Command::ShardGivenUp { shard: 2, left_on: 1 }]] {
+            assert!(!ended_after(commands, Upto::Latest).await.1);
+        }
     }
 
     #[tokio::test]

@@ -68,7 +68,7 @@ async fn gone_in_the_end(archive: &Archive, mut shards: BTreeSet<u32>) -> Result
     let mut lacks = Vec::new();
     let last = source(archive, CATALOGUE_GROUP, Upto::Latest).await;
     let Some(last) = or_unfinished(last, Upto::Latest, true, &mut lacks)? else { return Ok(BTreeSet::new()) };
-    let (machine, _) = replay_catalogue(archive, &last, true, &mut lacks).await?;
+    let machine = replay_catalogue(archive, &last, true, &mut lacks).await?.machine;
     shards.retain(|shard| machine.catalogue.is_lost(*shard));
     Ok(shards)
 }
