@@ -15,6 +15,11 @@ use crate::{
 
 /// How long a node may take to answer before it counts as out of reach.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most bytes of each list of sentences about a restore. They are in all that a node says of itself, for good, and the
+/// operator reads no more than 256 KiB of that.
+const MOST_TOLD_BYTES: usize = 64 << 10;
+/// The most bytes of a sentence in a list that has more than that.
+const MOST_SENTENCE_BYTES: usize = 2 << 10;
 
 /// A cluster, as one of its nodes sees it.
 #[derive(Debug, Clone)]
@@ -79,10 +84,36 @@ impl RestorationView {
             what: restoration.what.clone(),
             shards: restoration.shards,
             left: u32::try_from(left).unwrap_or(u32::MAX),
-            problems,
-            missing,
+            problems: shortened(problems),
+            missing: shortened(missing),
         })
     }
+}
+
+/// These sentences; where they are too much, the first ones, long ones without their middle, and how many more there are.
+fn shortened(sentences: Vec<String>) -> Vec<String> {
+    if sentences.iter().map(String::len).sum::<usize>() <= MOST_TOLD_BYTES {
+        return sentences;
+    }
+    let (all, mut bytes, mut told) = (sentences.len(), 0, Vec::new());
+    for mut sentence in sentences {
+        if sentence.len() > MOST_SENTENCE_BYTES {
+            // That of a shard ends with what it has gone on without.
+            let from = sentence.floor_char_boundary(MOST_SENTENCE_BYTES / 2);
+            let to = sentence.floor_char_boundary(sentence.len() - MOST_SENTENCE_BYTES / 2);
+            sentence.replace_range(from..to, " … ");
+        }
+        bytes += sentence.len();
+        if bytes > MOST_TOLD_BYTES {
+            told.push(format!(
+                "and {} more; `ferrymq ctl backup verify` names what is damaged or missing",
+                all - told.len()
+            ));
+            break;
+        }
+        told.push(sentence);
+    }
+    told
 }
 
 /// A node, as its cluster sees it.
@@ -387,6 +418,30 @@ mod tests {
 
         catalogue.records.shards.get_mut(&2).unwrap().begun = true;
         assert_eq!(RestorationView::of(&catalogue).unwrap().missing, [lost.as_str(), overdue]);
+    }
+
+    /// Else the operator would read nothing that any broker says of itself.
+    #[test]
+    fn what_is_told_of_a_restore_is_bounded_however_much_was_left_out() {
+        let damaged = "object shop/orders/old/shards/0000000001/base/1/000000: it is damaged";
+        let long = format!("{}all of its log is left out", "ü; ".repeat(100_000));
+        let mut catalogue = Catalogue::default();
+        catalogue.restoration.replace(Restoration {
+            cluster: "shop/orders/old".into(),
+            what: "the latest".into(),
+            allow_partial: true,
+            shards: 1,
+            left: BTreeMap::new(),
+            missing: vec![damaged.to_owned(); 5000],
+            problems: BTreeMap::from([(1, long)]),
+        });
+        let RestorationView { problems, missing, .. } = RestorationView::of(&catalogue).unwrap();
+        let (more, told) = missing.split_last().unwrap();
+        assert_eq!(told.len(), MOST_TOLD_BYTES / damaged.len());
+        assert!(more.starts_with(&format!("and {} more", 5000 - told.len())), "{more}");
+        let [problem] = &problems[..] else { panic!("{} problems", problems.len()) };
+        assert!(problem.len() < 2 * MOST_SENTENCE_BYTES);
+        assert!(problem.starts_with("shard 1: ü") && problem.ends_with("all of its log is left out"), "{problem}");
     }
 
     /// One node had the shard, two others are to have it as well, and whoever changes that is gone.
