@@ -260,7 +260,6 @@ impl Mover<'_> {
         self.reached.doubled += u64::try_from(self.reached.known.forget()).unwrap_or(u64::MAX);
         self.count_anew();
         self.settled()?;
-        self.writer.finish().await?;
         self.reader.give_back().await;
         may_go_on?;
         Ok(self.reached)

@@ -61,7 +61,8 @@ impl<'a> Writer<'a> {
         published.map_err(|error| self.fault(&error))
     }
 
-    /// The exchange that leads to this queue alone, whatever the routing key.
+    /// The exchange that leads to this queue alone, whatever the routing key. It stays: deliveries name it, and a program may
+    /// publish a message again by the way that it came, as Celery does to retry a task.
     async fn carrier(&mut self) -> Result<ShortString, ImportError> {
         let name = carrier_of(self.queue);
         if !self.has_carrier {
@@ -78,17 +79,6 @@ impl<'a> Writer<'a> {
             self.has_carrier = true;
         }
         Ok(name.as_str().into())
-    }
-
-    /// Removes the exchange that led to this queue, also where an earlier run made it.
-    ///
-    /// # Errors
-    ///
-    /// Where it is refused, or the connection is lost.
-    pub(super) async fn finish(self) -> Result<(), ImportError> {
-        let name = carrier_of(self.queue);
-        let deleted = self.channel.exchange_delete(name.as_str().into(), Default::default()).await;
-        deleted.map_err(|error| self.link.fault(&format!("to delete exchange '{name}'"), &error))
     }
 
     fn confirmed(&self, confirmation: lapin::Result<Confirmation>) -> Result<(), ImportError> {
