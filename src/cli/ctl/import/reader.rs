@@ -3,6 +3,9 @@
 //! Each slice has a consumer of its own, which is gone before the slice is worked on: the broker holds what was read and
 //! not settled, and hands out no more than was asked for. So memory is bounded by one slice, also where nothing is settled
 //! until the end, and whatever is marked as handed out before was in the slice that was under way.
+//!
+//! Invariant: all that RabbitMQ handed out on the channel before a slice's last message is in that slice or an earlier one, so
+//! that to acknowledge up to there takes nothing that was not read.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +22,31 @@ use super::{ImportError, link::Link, side::Side};
 /// Without a message for so long, it is looked whether there are any.
 const IDLE: Duration = Duration::from_millis(200);
 
+/// The delivery tags of a channel of RabbitMQ, which count from 1 across all of its consumers.
+#[derive(Default)]
+struct Tags {
+    last: u64,
+}
+
+impl Tags {
+    /// Takes those of the next slice.
+    ///
+    /// # Errors
+    ///
+    /// Where one is left out: a quorum queue before RabbitMQ 3.10 can deliver after `cancel-ok`, and the client library drops
+    /// that without a word. It counts as a lost connection, as to close that gives those messages back.
+    fn follow(&mut self, queue: &str, tags: impl IntoIterator<Item = u64>) -> Result<(), ImportError> {
+        for tag in tags {
+            if tag != self.last + 1 {
+                let reason = format!("it handed out messages of queue '{queue}' that did not arrive");
+                return Err(ImportError::Lost { side: Side::RabbitMq, reason });
+            }
+            self.last = tag;
+        }
+        Ok(())
+    }
+}
+
 /// A queue that is read.
 pub(super) struct Reader<'a> {
     link: &'a Link,
@@ -28,6 +56,7 @@ pub(super) struct Reader<'a> {
     is_stalled: bool,
     /// Messages that are known to be there, and have not come yet.
     due: u64,
+    tags: Tags,
 }
 
 impl<'a> Reader<'a> {
@@ -35,10 +64,18 @@ impl<'a> Reader<'a> {
     ///
     /// Where the connection is lost.
     pub(super) async fn new(link: &'a Link, queue: &'a str) -> Result<Self, ImportError> {
-        Ok(Self { link, channel: link.channel().await?, queue, slices: 0, is_stalled: false, due: 0 })
+        Ok(Self {
+            link,
+            channel: link.channel().await?,
+            queue,
+            slices: 0,
+            is_stalled: false,
+            due: 0,
+            tags: Tags::default(),
+        })
     }
 
-    /// The channel that deliveries are settled on.
+    /// The channel that deliveries are settled on. Nothing else may get or consume on it.
     pub(super) fn channel(&self) -> &Channel {
         &self.channel
     }
@@ -61,7 +98,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     ///
     /// Where the connection is lost, reading is refused, a message cannot be read, or RabbitMQ has messages and none
-    /// comes; those of `note`.
+    /// comes, or handed out some that did not arrive; those of `note`.
     pub(super) async fn slice(
         &mut self,
         most: u16,
@@ -124,6 +161,9 @@ impl<'a> Reader<'a> {
             note(&delivery)?;
             slice.push(delivery);
         }
+        if self.link.side == Side::RabbitMq {
+            self.tags.follow(self.queue, slice.iter().map(|delivery| delivery.delivery_tag))?;
+        }
         Ok(slice)
     }
 
@@ -149,5 +189,22 @@ impl<'a> Reader<'a> {
             seconds: self.link.patience.as_secs(),
             advice: "another consumer may be its single active one, or have a higher priority: stop it".to_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slice_behind_a_delivery_that_was_not_read_counts_as_a_lost_connection() {
+        let mut tags = Tags::default();
+        tags.follow("paid", [1, 2]).unwrap();
+        tags.follow("paid", []).unwrap();
+        tags.follow("paid", [3]).unwrap();
+        assert!(tags.follow("paid", [5, 6]).unwrap_err().is_passing());
+        // Also within a slice, and before the first one.
+        assert!(Tags::default().follow("paid", [1, 3]).unwrap_err().is_passing());
+        assert!(Tags::default().follow("paid", [2]).unwrap_err().is_passing());
     }
 }
