@@ -1,6 +1,9 @@
 //! JSON that others wrote, read as it stands. `Value` does not do that: it takes an object whose first key is
 //! `$serde_json::private::RawValue` for one of its own, and fails where that holds no JSON; where it does, that is
 //! unpacked, however often it is nested. Types of Kubernetes have a `Value` within, so for them the key is changed beforehand.
+//!
+//! Nor is JSON read deeper than 128 levels, or a time after 9999-12-30T22:00Z; whoever may write an object can put either into
+//! its `managedFields`.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -12,6 +15,10 @@ use serde::{
 use serde_json::{Map, Value};
 
 const SIGN: &str = "$serde_json::private::RawValue";
+/// Objects and arrays of this level are read as empty ones. Nothing that means anything is nested so deep.
+const DEEPEST: usize = 100;
+/// How a time of the last two days begins in `managedFields`, as the API server writes it. It is read as ten days earlier.
+const LAST_DAYS: &[u8] = br#""time":"9999-12-3"#;
 
 /// A text that others may have written, where it is such JSON.
 pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
@@ -20,14 +27,16 @@ pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_slice(&json).ok()
 }
 
-/// The same client, in whose answers no key is that sign. Not for watches: each answer is read to its end first.
-pub(crate) fn without_signs(client: Client) -> Client {
+/// The same client, in whose answers no key is that sign and nothing is too deep or too late. Not for watches: each answer is read
+/// to its end first.
+pub(crate) fn readable(client: Client) -> Client {
     let namespace = client.default_namespace().to_owned();
     let ask = move |request: http::Request<Body>| {
         let client = client.clone();
         async move {
             let (head, body) = client.send(request).await?.into_parts();
             let mut json = Vec::<u8>::from(body.collect_bytes().await?);
+            bring_within_bounds(&mut json);
             change_signs(&mut json);
             Ok::<_, kube::Error>(http::Response::from_parts(head, Body::from(json)))
         }
@@ -53,6 +62,35 @@ fn change_signs(json: &mut [u8]) {
             passed[end - 1] = b'0';
         }
         rest = after;
+    }
+}
+
+/// Puts spaces in place of what is in objects and arrays of the level [`DEEPEST`], and puts the [`LAST_DAYS`] back.
+fn bring_within_bounds(json: &mut [u8]) {
+    let (mut level, mut begin, mut at) = (0_usize, 0, 0);
+    while let Some(&byte) = json.get(at) {
+        match byte {
+            b'"' => {
+                if json[at..].starts_with(LAST_DAYS) {
+                    json[at + LAST_DAYS.len() - 1] = b'2';
+                }
+                at += first_text(&json[at..]).map_or(json.len(), |(_, end)| end);
+            }
+            b'{' | b'[' => {
+                level += 1;
+                if level == DEEPEST {
+                    begin = at + 1;
+                }
+            }
+            b'}' | b']' => {
+                if level == DEEPEST {
+                    json[begin..at].fill(b' ');
+                }
+                level = level.saturating_sub(1);
+            }
+            _ => {}
+        }
+        at += 1;
     }
 }
 
@@ -160,8 +198,25 @@ mod tests {
             let said = json!({"metadata": {}, "spec": {SIGN: "[1]"}}).to_string();
             std::future::ready(Ok::<_, tower::BoxError>(http::Response::new(Body::from(said.into_bytes()))))
         };
-        let client = without_signs(Client::new(tower::service_fn(server), "shop"));
+        let client = readable(Client::new(tower::service_fn(server), "shop"));
         let set = Kind::StatefulSet.api(&client, "shop").get("orders").await.unwrap();
         assert_eq!(set.data["spec"], json!({CHANGED: "[1]"}));
+    }
+
+    /// Else whoever may write a `User` could keep it from being changed or deleted.
+    #[tokio::test]
+    async fn an_answer_is_read_however_deep_and_late_its_managed_fields_are() {
+        let spec = json!({"brackets": format!("\"{}x{}", "[".repeat(200), "]".repeat(200))});
+        let deep = format!("{}{{}}{}", r#"{"f:}":"#.repeat(1000), "}".repeat(1000));
+        let late = json!({"manager": "kubectl", "time": "9999-12-31T23:59:59Z"});
+        let metadata = json!({"managedFields": [{"fieldsV1": "DEEP"}, late]});
+        let said = json!({"metadata": metadata, "spec": spec}).to_string().replace(r#""DEEP""#, &deep);
+        let server = move |_: http::Request<Body>| {
+            std::future::ready(Ok::<_, tower::BoxError>(http::Response::new(Body::from(said.clone().into_bytes()))))
+        };
+        let client = readable(Client::new(tower::service_fn(server), "shop"));
+        let set = Kind::StatefulSet.api(&client, "shop").get("orders").await.unwrap();
+        assert_eq!(set.data["spec"], spec);
+        assert_eq!(set.metadata.managed_fields.unwrap()[1].manager.as_deref(), Some("kubectl"));
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     error::OperatorError,
     lease::Election,
     metrics::Metrics,
-    plain::without_signs,
+    plain::readable,
     probes::{self, Readiness},
     settings::Settings,
 };
@@ -41,7 +41,7 @@ async fn connect_and_work(settings: Settings) -> Result<(), OperatorError> {
         let builder = ClientBuilder::try_from(config).map_err(OperatorError::Client)?;
         Ok::<Client, OperatorError>(builder.with_layer(metrics.calls()).build())
     };
-    let calls = without_signs(client(bounded(&config, CALL))?);
+    let calls = readable(client(bounded(&config, CALL))?);
     let clients = Clients { calls, watches: client(bounded(&config, WATCH))? };
     let readiness = Readiness::default();
     let probes = probes::serve(settings.probe_address, readiness.clone());
