@@ -8,8 +8,8 @@ use kube::ResourceExt;
 use crate::{
     cluster_state::{ClusterState, NotUsable},
     message_queue::{dereference::random, stale_keys, trouble::Trouble},
-    names::{self, MADE_AFTER_ANNOTATION},
-    objects::controller,
+    names::{self, MADE_AFTER_ANNOTATION, WRITTEN_ANNOTATION},
+    objects::{controller, fingerprint},
     user::{
         binding,
         dereference::{Observed, Password, made_password, version},
@@ -279,7 +279,10 @@ fn bind(user: &CheckedUser, observed: &Observed, password: Option<&Password>) ->
 fn has_all_of(there: &Secret, wanted: &Secret) -> bool {
     let has_entry = |(key, value)| there.data.as_ref().and_then(|data| data.get(key)) == Some(value);
     let value = |secret: &Secret| serde_json::to_value(secret).unwrap_or_default();
-    wanted.labels().iter().all(|(key, value)| there.labels().get(key) == Some(value))
+    // The mark of an earlier operator is of the values too: who sees it can try passwords against it.
+    let shows_password = there.annotations().get(WRITTEN_ANNOTATION) == Some(&fingerprint(&value(wanted)));
+    !shows_password
+        && wanted.labels().iter().all(|(key, value)| there.labels().get(key) == Some(value))
         && wanted.data.iter().flatten().all(has_entry)
         && stale_keys::of(&value(there), &value(wanted)).is_empty()
 }

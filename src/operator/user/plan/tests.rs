@@ -5,6 +5,7 @@ use super::*;
 use crate::{
     cluster_state::Formed,
     fixture::{cluster, formed, user},
+    objects::{Kind, Object},
     user::links::UserLink,
 };
 
@@ -59,6 +60,19 @@ async fn a_user_that_the_broker_has_needs_its_finalizer_whatever_is_in_the_way()
     assert!(needs(&without_password(Some(view(&user)))));
     assert!(!needs(&without_password(None)));
     assert!(!needs(&Observed::default()));
+}
+
+#[tokio::test]
+async fn a_secret_whose_mark_is_a_hash_of_its_password_is_written_once_more() {
+    let user = user(SPEC);
+    let mut observed = observed(SPEC, Some(view(&user)));
+    let there = observed.binding.as_mut().unwrap();
+    let mark = fingerprint(&serde_json::to_value(&*there).unwrap());
+    there.annotations_mut().insert(WRITTEN_ANNOTATION.to_owned(), mark);
+    let Plan::WriteBinding(secret) = next(&user, &observed) else { panic!("the mark stays") };
+    let written = Object::new(Kind::Secret, secret.name_any(), &*secret).unwrap();
+    observed.binding = Some(serde_json::from_value(written.value).unwrap());
+    assert!(next(&user, &observed) == Plan::Settled);
 }
 
 #[tokio::test]
