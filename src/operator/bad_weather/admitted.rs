@@ -66,3 +66,16 @@ async fn a_template_that_keeps_messages_elsewhere_than_on_the_volume_is_not_take
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_has_claims_go_with_the_stateful_set_is_told_with_its_danger() {
+    let when_deleted = "/spec/persistentVolumeClaimRetentionPolicy/whenDeleted";
+    let server = ApiServer::new(Weather::Reverts("statefulsets", when_deleted, json!("Delete")));
+    under(&server, async {
+        sleep(10 * MINUTE).await;
+        let (why, _, sentence) = says(&server, ConditionType::Stalled);
+        assert_eq!(why, Reason::Overwritten.as_str(), "{sentence}");
+        assert!(sentence.contains("would delete every claim") && sentence.contains("whenDeleted"), "{sentence}");
+    })
+    .await;
+}

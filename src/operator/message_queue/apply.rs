@@ -25,6 +25,9 @@ use crate::{
 /// How often the same object is written as the same before it counts as written in vain.
 const IN_VAIN: u32 = 5;
 
+/// Where the spec of a StatefulSet says when Kubernetes deletes its claims.
+const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
+
 /// An object that was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Written {
@@ -155,7 +158,13 @@ fn in_vain(
 
 /// What becomes of an object each time that it is written, and by whom.
 fn overwritten(object: &Object, there: Option<&Value>, again: Duration) -> ReconcileError {
+    let owns_claims = there.is_some_and(|there| there["spec"][RETENTION]["whenDeleted"] == "Delete");
     let change = match there.and_then(|there| difference(&object.value, there)) {
+        // Whatever else differs: who sees a cluster stalled may well delete it, to make it anew on its volumes.
+        _ if owns_claims => format!(
+            "deleting it or the MessageQueue would delete every claim, whatever reclaimPolicy says, as \
+             spec.{RETENTION}.whenDeleted is set to Delete"
+        ),
         Some(field) if !field.is_empty() => format!("{field} is changed back"),
         Some(_) => "it is changed back".to_owned(),
         None if there.is_some() => "something is added to spec.template".to_owned(),
@@ -208,16 +217,14 @@ async fn check_claims_stay(namespace: &str, object: &Object, context: &Context) 
     let api = object.kind.api(&context.client, namespace);
     let dry_run = PatchParams { dry_run: true, ..PatchParams::apply(FIELD_MANAGER).force() };
     match api.patch(&object.name, &dry_run, &Patch::Apply(&object.value)).await {
-        Ok(set) if set.data["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete" => {
-            Err(ReconcileError::Overwritten {
-                what: object.title(),
-                change: "it is not scaled to 0, which would delete every claim, as \
-                         spec.persistentVolumeClaimRetentionPolicy.whenScaled is set to Delete"
-                    .to_owned(),
-                by: "an admission webhook".to_owned(),
-                again: Duration::ZERO,
-            })
-        }
+        Ok(set) if set.data["spec"][RETENTION]["whenScaled"] == "Delete" => Err(ReconcileError::Overwritten {
+            what: object.title(),
+            change: "it is not scaled to 0, which would delete every claim, as \
+                     spec.persistentVolumeClaimRetentionPolicy.whenScaled is set to Delete"
+                .to_owned(),
+            by: "an admission webhook".to_owned(),
+            again: Duration::ZERO,
+        }),
         Ok(_) => Ok(()),
         // With a webhook that has side effects no dry run is ever taken, and no cluster could be stopped.
         Err(error) if takes_no_dry_run(&error) => Ok(()),

@@ -30,9 +30,9 @@ use crate::{
 /// What Kubernetes puts on a resource that is deleted without what it owns, until it has made that nobody's.
 const ORPHAN_FINALIZER: &str = "orphan";
 
-/// Takes the mark off claims that stay, and from all the owner that an earlier version gave them. This comes before all else, and
-/// also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not depend on
-/// anything. Gives what there is to say of a refusal.
+/// Takes the mark off claims that stay, and from all the owner that an earlier version or a policy gave them. This comes before all
+/// else, and also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not
+/// depend on anything. Gives what there is to say of a refusal.
 pub(crate) async fn release(resource: &MessageQueue, observed: &Observed, context: &Context) -> Option<Trouble> {
     let all_stay = all_stay(resource, observed);
     let mut refused = None;
@@ -40,8 +40,30 @@ pub(crate) async fn release(resource: &MessageQueue, observed: &Observed, contex
         if all_stay || is_owned(claim) {
             refused = refused.or(mark(resource, observed, *ordinal, claim, context).await);
         }
+        refused = refused.or(take_from_stateful_set(observed, claim, context).await);
     }
     refused
+}
+
+/// Takes off the owner that Kubernetes gave a claim while the StatefulSet said `whenDeleted: Delete`: it does so itself only where
+/// there is a pod. Not while that is still said, as it would be put back each time.
+async fn take_from_stateful_set(
+    observed: &Observed,
+    claim: &PersistentVolumeClaim,
+    context: &Context,
+) -> Option<Trouble> {
+    let set = observed.stateful_set.as_ref()?;
+    let retention = set.spec.as_ref().and_then(|spec| spec.persistent_volume_claim_retention_policy.as_ref());
+    let is_put_back = retention.is_some_and(|retention| retention.when_deleted.as_deref() == Some("Delete"));
+    let is_set = |owner: &OwnerReference| set.metadata.uid.as_ref() == Some(&owner.uid);
+    if is_put_back || claim.metadata.deletion_timestamp.is_some() || !claim.owner_references().iter().any(is_set) {
+        return None;
+    }
+    let mut freed = claim.clone();
+    freed.owner_references_mut().retain(|owner| !is_set(owner));
+    let namespace = set.namespace().unwrap_or_default();
+    let what = format!("{namespace} PersistentVolumeClaim {} owners", claim.name_any());
+    attempt(&what, &freed, &json!({}), &namespace, context).await
 }
 
 /// Marks the claims that go with the `MessageQueue`.
@@ -302,15 +324,26 @@ async fn mark(
     let annotations = json!({
         GOES_WITH_ANNOTATION: uid, HEARD_ANNOTATION: heard_on, FOREIGN_ANNOTATION: is_doubted.then_some("true"),
     });
+    let what = format!("{namespace} PersistentVolumeClaim {name} {:?}", resource.spec.storage.reclaim_policy);
+    attempt(&what, claim, &annotations, &namespace, context).await
+}
+
+/// Writes a claim, unless that was refused a short while ago. Gives what there is to say of a refusal.
+async fn attempt(
+    what: &str,
+    claim: &PersistentVolumeClaim,
+    annotations: &Value,
+    namespace: &str,
+    context: &Context,
+) -> Option<Trouble> {
     let written = async {
-        match write(claim, &annotations, &namespace, context).await {
+        match write(claim, annotations, namespace, context).await {
             // Its watch tells of that, and it is looked at again.
             Err(error) if error.is_conflict() => Ok(()),
             outcome => outcome,
         }
     };
-    let what = format!("{namespace} PersistentVolumeClaim {name} {:?}", resource.spec.storage.reclaim_policy);
-    context.refusals.attempt(&what, written).await.err().flatten()
+    context.refusals.attempt(what, written).await.err().flatten()
 }
 
 /// Whether a claim is to go with the resource, where no broker gives cause for doubt.
@@ -349,6 +382,7 @@ mod tests {
     };
 
     use ferrymq_admin_api::Phase;
+    use k8s_openapi::api::apps::v1::StatefulSet;
     use kube::{Client, client::Body};
 
     use super::*;
@@ -391,6 +425,21 @@ mod tests {
         assert_eq!(claims, before);
     }
 
+    #[tokio::test]
+    async fn a_claim_is_taken_from_its_stateful_set_once_kubernetes_would_not_give_it_back() {
+        let kept = resource("{storage: {size: 1Gi}}");
+        let owner = |uid: &str| json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": uid, "uid": uid});
+        let mut claims = claims_with(&json!({"ownerReferences": [owner("orders"), owner("other")]}));
+        for (when_deleted, left) in [("Delete", vec!["orders", "other"]), ("Retain", vec!["other"])] {
+            let retention = json!({"whenDeleted": when_deleted});
+            let spec = json!({"selector": {}, "template": {}, "persistentVolumeClaimRetentionPolicy": retention});
+            let set = json!({"metadata": {"name": "orders", "namespace": "shop", "uid": "orders"}, "spec": spec});
+            look_with(&kept, Some(serde_json::from_value(set).unwrap()), &mut claims, &[]).await;
+            let owners: Vec<&str> = claims[&0].owner_references().iter().map(|owner| owner.uid.as_str()).collect();
+            assert_eq!(owners, left, "{when_deleted}");
+        }
+    }
+
     #[test]
     fn retained_volumes_do_not_go_with_a_restore_that_was_never_begun_on_them() {
         let from = "{destination: {volumeClaim: {name: a}}, cluster: shop/orders}";
@@ -410,6 +459,15 @@ mod tests {
 
     /// What a reconcile does to the claims, where these brokers say that they are of these clusters.
     async fn look(resource: &MessageQueue, claims: &mut BTreeMap<u32, PersistentVolumeClaim>, said: &[(u32, &str)]) {
+        look_with(resource, None, claims, said).await;
+    }
+
+    async fn look_with(
+        resource: &MessageQueue,
+        stateful_set: Option<StatefulSet>,
+        claims: &mut BTreeMap<u32, PersistentVolumeClaim>,
+        said: &[(u32, &str)],
+    ) {
         let patches = Arc::new(Mutex::new(Vec::new()));
         let written = Arc::clone(&patches);
         let server = move |request: http::Request<Body>| {
@@ -424,7 +482,8 @@ mod tests {
         };
         let context = context_with_client(Client::new(tower::service_fn(server), "default"));
         let brokers = said.iter().map(|&(ordinal, id)| (ordinal, Ok(node(ordinal, Phase::Starting, Some(id)))));
-        let observed = Observed { claims: claims.clone(), brokers: brokers.collect(), ..Observed::default() };
+        let observed =
+            Observed { stateful_set, claims: claims.clone(), brokers: brokers.collect(), ..Observed::default() };
         assert!(release(resource, &observed, &context).await.is_none());
         assert!(take(resource, &observed, &context).await.is_none());
         let patches = patches.lock().unwrap().clone();
