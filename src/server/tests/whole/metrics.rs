@@ -1,59 +1,16 @@
 //! A whole broker, a client of somebody else, and what the broker says of both in figures.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails where something is not as it should be")]
+use std::{collections::BTreeMap, net::SocketAddr};
 
-use std::{collections::BTreeMap, net::SocketAddr, path::Path, time::Duration};
-
-use ferrymq_admin_api::{Client, Configuration, Formation, Listener, Member, NewUser, Protocol};
-use ferrymq_server::{Running, start};
 use futures::StreamExt;
-use lapin::{
-    BasicProperties, Connection, ConnectionProperties,
-    options::{BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions},
-    types::FieldTable,
-};
+use lapin::options::BasicAckOptions;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// A cluster of one broker, which serves.
-async fn broker(directory: &Path) -> Running {
-    let token_file = directory.join("token");
-    std::fs::write(&token_file, "secret").unwrap();
-    let anywhere = || "127.0.0.1:0".to_owned();
-    let configuration = Configuration {
-        cluster: "orders".to_owned(),
-        data_directory: directory.join("data"),
-        peer_address: "127.0.0.1:1{ordinal}".to_owned(),
-        link_listen: anywhere(),
-        admin_listen: anywhere(),
-        metrics_listen: Some(anywhere()),
-        token_file,
-        listeners: vec![Listener { name: "amqp".to_owned(), protocol: Protocol::Amqp, address: anywhere(), tls: None }],
-        internal_tls: None,
-        memory_high_water_bytes: None,
-        archive: None,
-        restore_from: None,
-    };
-    let running = start(configuration, 0, None).await.unwrap();
-    let admin = Client::new(&format!("http://{}", running.admin_address()), "secret").unwrap();
-    let formation = Formation {
-        cluster_id: "c".to_owned(),
-        members: vec![Member { ordinal: 0, uuid: admin.node().await.unwrap().uuid, zone: None }],
-        default_mirrors: 1,
-        users: vec![NewUser { name: "guest".to_owned(), password: "guest".to_owned(), loopback_only: true }],
-        restore: None,
-    };
-    admin.form(&formation).await.unwrap();
-    while !admin.ready().await.unwrap() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    running
-}
+use super::{ANYWHERE, PATIENCE, POLL, cluster, connect, consume, declare, publish_hello};
 
 async fn page(address: SocketAddr, path: &str) -> String {
     let mut socket = TcpStream::connect(address).await.unwrap();
@@ -83,25 +40,15 @@ async fn samples(address: SocketAddr, path: &str) -> BTreeMap<String, f64> {
 async fn what_a_client_did_is_what_the_metrics_say() {
     timeout(PATIENCE, async {
         let directory = tempfile::tempdir().unwrap();
-        let running = broker(directory.path()).await;
+        let running = cluster(directory.path(), ANYWHERE, 1).await.remove(0);
         let metrics = running.metrics_address().unwrap();
-        let amqp = running.client_addresses()[0].1;
 
-        let uri = format!("amqp://guest:guest@{amqp}/%2f");
-        let connection = Connection::connect(&uri, ConnectionProperties::default()).await.unwrap();
-        let channel = connection.create_channel().await.unwrap();
-        channel.confirm_select(ConfirmSelectOptions::default()).await.unwrap();
-        let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
-        channel.queue_declare("orders".into(), options, FieldTable::default()).await.unwrap();
+        let (connection, channel) = connect(&running).await;
+        declare(&channel, "orders").await;
         for (key, mandatory) in [("orders", false), ("orders", false), ("orders", false), ("nowhere", true)] {
-            let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
-            let properties = BasicProperties::default();
-            let publish = channel.basic_publish("".into(), key.into(), options, b"hello", properties);
-            publish.await.unwrap().await.unwrap();
+            publish_hello(&channel, key, mandatory).await;
         }
-        let options = BasicConsumeOptions::default();
-        let consume = channel.basic_consume("orders".into(), "c".into(), options, FieldTable::default());
-        let mut consumer = consume.await.unwrap();
+        let mut consumer = consume(&channel, "orders").await;
         let mut got = Vec::new();
         for _ in 0..3 {
             got.push(consumer.next().await.unwrap().unwrap());
@@ -138,7 +85,7 @@ async fn what_a_client_did_is_what_the_metrics_say() {
             if found["ferrymq_messages_acknowledged_total"] == 2.0 && found["ferrymq_messages_unacknowledged"] == 1.0 {
                 break found;
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(POLL).await;
         };
         let of_found: Vec<_> = expected.iter().map(|(name, _)| (*name, found[*name])).collect();
         assert_eq!(of_found, expected);
