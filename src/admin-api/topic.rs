@@ -5,7 +5,8 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use serde::{Deserialize, Serialize};
 
 /// `PUT /admin/v1/topic`: the exchange, bindings and queues of one topic, all at once. Queues and bindings that an earlier
-/// declaration of the same owner had and this one has not are taken away: bindings always, queues only where they are empty.
+/// declaration of the same owner had and this one has not are taken away: bindings always, queues only where they are empty
+/// and not `moving`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopicDeclaration {
@@ -30,6 +31,10 @@ pub struct TopicDeclaration {
     /// What it keeps of what is published to it; none where only its queues keep messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<TopicLog>,
+    /// Queues that are taken out and stay also where they are empty, as another topic is to adopt them. It counts for this call
+    /// only: no [`TopicView`] has it. An earlier build passes over it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moving: Vec<String>,
 }
 
 /// What a topic keeps of what is published to it, in partitions. These can be added, and never taken away.

@@ -145,6 +145,7 @@ pub(crate) fn calls() -> Vec<Vec<u8>> {
         bindings: Vec::new(),
         queues: vec![QueueInTopic { name: "paid".to_owned(), routing_keys: vec!["paid.*".to_owned()] }],
         log: None,
+        moving: Vec::new(),
     };
     let topic = AsSeen { declaration: topic, seen: Some(7) };
     [serde_json::to_vec(&formation), serde_json::to_vec(&topic)].map(|call| call.expect("its keys are texts")).into()

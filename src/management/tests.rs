@@ -77,6 +77,7 @@ fn topic(name: &str) -> TopicDeclaration {
         bindings: Vec::new(),
         queues: Vec::new(),
         log: None,
+        moving: Vec::new(),
     }
 }
 

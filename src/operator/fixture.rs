@@ -2,9 +2,13 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use ferrymq_admin_api::{ClusterStatus, NodeStatus, NodeView, Phase, QueueView, ShardView, TopicView};
+use ferrymq_admin_api::{
+    Client as AdminClient, ClusterStatus, InMemory, InMemoryAnswer, InMemoryCall, NodeStatus, NodeView, Phase,
+    QueueView, ShardView, TopicView,
+};
 use ferrymq_api::{CheckedTopic, CheckedUser, Cluster, MessageQueue, Resource, Topic, User, parse_resources};
 use futures::channel::mpsc;
+use http::{Method, StatusCode};
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::{
     Client,
@@ -278,4 +282,16 @@ pub(crate) fn rolling(revisions: [&str; 3]) -> Observed {
     }
     observed.view = Some(view(vec![shard(1, &[1, 2, 3], &[1, 2, 3])]));
     observed
+}
+
+/// A client of a broker that answers so to what changes a topic, or is not reached. Who reads is told of its first entry.
+pub(crate) fn topic_broker(
+    answer: impl Fn(&InMemoryCall) -> Option<(StatusCode, Vec<u8>)> + Send + Sync + 'static,
+) -> AdminClient {
+    let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+        let said =
+            if call.method == Method::GET { Some((StatusCode::OK, br#"{"entry":1}"#.to_vec())) } else { answer(&call) };
+        Box::pin(std::future::ready(said.map(|(status, body)| (status, bytes::Bytes::from(body)))))
+    });
+    AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(broker)
 }

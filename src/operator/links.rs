@@ -225,7 +225,7 @@ impl Links {
     }
 
     /// A topic was declared, and had these queues before. Others that name one which it has given up are looked at now, and not
-    /// after their pause: where it was empty it is gone, until they make it anew.
+    /// after their pause: where it was empty it may be gone, until they make it anew.
     pub(crate) async fn hand_over(&self, topic: &CheckedTopic, before: &TopicView) {
         let had = before.declaration.queues.iter().map(|queue| queue.name.as_str());
         let given_up: Vec<&str> = had.filter(|name| topic.queues.iter().all(|kept| kept.name != *name)).collect();

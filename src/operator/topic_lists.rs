@@ -84,7 +84,8 @@ pub(crate) fn weight(view: &TopicView) -> usize {
     let bindings = it.bindings.iter().flat_map(|binding| [&binding.source, &binding.routing_key]);
     let queues = it.queues.iter().flat_map(|queue| std::iter::once(&queue.name).chain(&queue.routing_keys));
     let counted = view.queues.iter().chain(&view.partitions).map(|queue| &queue.name);
-    let texts = name.into_iter().chain(name).chain(own).chain(bindings).chain(queues).chain(counted);
+    // No real broker tells of queues that move.
+    let texts = name.into_iter().chain(name).chain(own).chain(bindings).chain(queues).chain(counted).chain(&it.moving);
     size_of::<TopicView>() + texts.map(|text| text.len() + AROUND_TEXT).sum::<usize>()
 }
 
@@ -121,6 +122,13 @@ mod tests {
         assert_eq!(list.topics.len(), 16);
         let answer = client(5 << 20).topics_after(String::new(), None).await;
         assert!(matches!(answer, Err(CallError::TooLarge { .. })));
+    }
+
+    #[test]
+    fn what_no_real_broker_tells_of_takes_room_too() {
+        let mut view = topic_view(&topic("{cluster: orders}"));
+        view.declaration.moving.push("x".repeat(FOR_EACH));
+        assert!(weight(&view) > FOR_EACH);
     }
 
     #[test]

@@ -207,10 +207,11 @@ impl AdminPort for Port {
         entry.map(|entry| CatalogueView { entry }).map_err(|why| AdminError::new(Reason::Unavailable, why.to_string()))
     }
 
-    async fn declare_topic(&self, topic: TopicDeclaration, seen: Option<u64>) -> Result<TopicView, AdminError> {
+    async fn declare_topic(&self, mut topic: TopicDeclaration, seen: Option<u64>) -> Result<TopicView, AdminError> {
         self.formed()?;
+        let moving = std::mem::take(&mut topic.moving);
         let topic = topic_of(topic)?;
-        self.node.declare_topic(topic, seen).await.map(view_of).map_err(refused)
+        self.node.declare_topic_moving(topic, &moving, seen).await.map(view_of).map_err(refused)
     }
 
     async fn topics(&self) -> Result<TopicList, AdminError> {
@@ -327,6 +328,7 @@ fn view_of(view: broker::TopicView) -> TopicView {
                 max_age_milliseconds: log.retention.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 max_bytes: log.retention.bytes,
             }),
+            moving: Vec::new(),
         },
         in_sync: view.drift.is_empty(),
         drift: view.drift,

@@ -108,6 +108,7 @@ async fn bind(broker: &Broker) {
         bindings: Vec::new(),
         queues: vec![QueueInTopic { name: format!("{PATTERNS}-queue"), routing_keys }],
         log: None,
+        moving: Vec::new(),
     };
     broker.admin.declare_topic(&declaration).await.unwrap();
 }

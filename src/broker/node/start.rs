@@ -378,7 +378,21 @@ impl Node {
     ///
     /// [`TopicRefusal`].
     pub async fn declare_topic(&self, topic: Topic, seen: Option<u64>) -> Result<TopicView, TopicRefusal> {
-        self.0.declare_topic_as(topic, seen).await
+        self.declare_topic_moving(topic, &[], seen).await
+    }
+
+    /// Declares a topic. Of the queues that are taken out of it, those that are `moving` to another one stay, also empty.
+    ///
+    /// # Errors
+    ///
+    /// [`TopicRefusal`].
+    pub async fn declare_topic_moving(
+        &self,
+        topic: Topic,
+        moving: &[String],
+        seen: Option<u64>,
+    ) -> Result<TopicView, TopicRefusal> {
+        self.0.declare_topic_as(topic, moving, seen).await
     }
 
     /// All topics.

@@ -152,6 +152,7 @@ impl Inner {
     pub(super) async fn declare_topic_as(
         &self,
         topic: Topic,
+        moving: &[String],
         mut seen: Option<u64>,
     ) -> Result<TopicView, TopicRefusal> {
         check_names(&topic)?;
@@ -179,7 +180,7 @@ impl Inner {
             if let Some(why) = self.catalogue(|catalogue| catalogue.lacks_nodes_for(&spec, log))? {
                 return Err(TopicRefusal::Unavailable(why));
             }
-            self.delete_left_out(&spec, log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+            self.delete_left_out(&spec, log, moving, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
             self.declare_spec(spec.clone(), log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
         }
         if let Some(source) = missing {
@@ -211,8 +212,8 @@ impl Inner {
         self.create_queues_of(&spec).await.map(Ok).map_err(TopicRefusal::from)
     }
 
-    /// Deletes queues that an earlier declaration had and this one has not, where they are empty and nobody else has bound
-    /// them. The others stay, and are nobody's.
+    /// Deletes queues that an earlier declaration had and this one has not, where they are empty, nobody else has bound
+    /// them, and they are not `moving` to another topic. The others stay, and are nobody's.
     ///
     /// All else of the new declaration counts first: it may be refused, and what is published meanwhile needs its queues. Those
     /// that go are the topic's until then: no other one adopts them, and whoever declares it again finishes what was interrupted.
@@ -220,6 +221,7 @@ impl Inner {
         &self,
         spec: &TopicSpec,
         log: Option<TopicLogSpec>,
+        moving: &[String],
         seen: &mut Option<u64>,
     ) -> Result<Result<(), Denied>, TopicRefusal> {
         let left_out = self.catalogue(|catalogue| {
@@ -237,7 +239,7 @@ impl Inner {
         }
         let counted = self.messages_in(&left_out).await;
         for queue in left_out {
-            if !self.stays(spec, &queue, &counted)? {
+            if !moving.contains(&queue.name) && !self.stays(spec, &queue, &counted)? {
                 self.delete_queue(&queue, Only { if_empty: true, if_unused: false }).await?;
             }
         }

@@ -82,6 +82,7 @@ pub(super) fn declaration(topic: &CheckedTopic) -> TopicDeclaration {
             max_age_milliseconds: log.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
             max_bytes: log.bytes,
         }),
+        moving: Vec::new(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrymq_admin_api::{AdminError, CallError, Reason as Refusal, TopicRemoval, TopicView};
+use ferrymq_admin_api::{AdminError, CallError, Reason as Refusal, TopicDeclaration, TopicRemoval, TopicView};
 use ferrymq_api::{AdoptionPolicy, CheckedTopic, DeletionPolicy, Topic};
 use kube::runtime::events::EventType;
 
@@ -16,6 +16,7 @@ use crate::{
         farewell::farewell,
         heirs::Heirs,
         leftovers::warn_of_leftovers,
+        moves,
         plan::{Declare, Plan, declaration, next},
     },
 };
@@ -67,7 +68,8 @@ async fn declare_over_left_behind(
     declare: &Declare,
     context: &Context,
 ) -> Result<TopicView, CallError> {
-    let outcome = declare_topic(topic, link, declare).await;
+    let moving = moves::awaited(topic, link.view.as_deref(), declare.default_mirrors, context);
+    let outcome = declare_topic(topic, link, declare, &moving).await;
     let refusal = outcome.as_ref().err().and_then(CallError::refusal);
     let is_owned = refusal.is_some_and(|refusal| refusal.reason == Refusal::Owned);
     let others = if is_owned { left_behind(topic, context) } else { Vec::new() };
@@ -87,7 +89,7 @@ async fn declare_over_left_behind(
         link.client.remove_topic(&given_up).await?;
         tracing::info!(topic = %told.name, owner = %told.owner.name, wanted_by = %topic.full_name(), "a topic whose resource is no more is given up");
     }
-    declare_topic(topic, link, declare).await
+    declare_topic(topic, link, declare, &moving).await
 }
 
 /// A queue of these others that is there, and that a topic asks for, does not have so far, and does not adopt.
@@ -100,11 +102,17 @@ fn not_adopted<'a>(topic: &'a CheckedTopic, link: &Link, others: &[Arc<TopicView
     topic.queues.iter().map(|queue| queue.name.as_str()).find(|name| is_there(name) && !has(name))
 }
 
-async fn declare_topic(topic: &CheckedTopic, link: &Link, declare: &Declare) -> Result<TopicView, CallError> {
+async fn declare_topic(
+    topic: &CheckedTopic,
+    link: &Link,
+    declare: &Declare,
+    moving: &[String],
+) -> Result<TopicView, CallError> {
     let wanted = declaration(topic);
+    let sent = |declaration: &TopicDeclaration| TopicDeclaration { moving: moving.to_vec(), ..declaration.clone() };
     if declare.declaration != wanted {
         // It may have been taken over since it was seen: declaring less would give up the queues that it has got.
-        let outcome = link.client.declare_topic(&wanted).await;
+        let outcome = link.client.declare_topic(&sent(&wanted)).await;
         let refusal = outcome.as_ref().err().and_then(CallError::refusal);
         if !refusal.is_some_and(|refusal| matches!(refusal.reason, Refusal::Owned | Refusal::Incompatible)) {
             return outcome;
@@ -114,9 +122,9 @@ async fn declare_topic(topic: &CheckedTopic, link: &Link, declare: &Declare) -> 
         // Made by a resource that is no more, and retained: it becomes nobody's, and this one's then.
         link.client.remove_topic(&removal(topic, stale, false, false)).await?;
     }
-    let view = link.client.declare_topic(&declare.declaration).await?;
+    let view = link.client.declare_topic(&sent(&declare.declaration)).await?;
     // From now on nothing else is adopted, where the spec says so.
-    if declare.declaration == wanted { Ok(view) } else { link.client.declare_topic(&wanted).await }
+    if declare.declaration == wanted { Ok(view) } else { link.client.declare_topic(&sent(&wanted)).await }
 }
 
 fn refused(topic: &CheckedTopic, error: &CallError) -> Plan {
@@ -236,13 +244,14 @@ async fn declare_last_edit(
 mod tests {
     use std::{net::TcpListener, sync::Mutex, time::Duration};
 
-    use ferrymq_admin_api::{Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration};
+    use ferrymq_admin_api::Client as AdminClient;
     use futures::{FutureExt, StreamExt};
+    use http::{Method, StatusCode};
 
     use super::*;
     use crate::{
         cluster_state::{ClusterState, Formed},
-        fixture::{context_with_topics, context_with_users, formed, topic, topic_resource, topic_view},
+        fixture::{context_with_topics, context_with_users, formed, topic, topic_broker, topic_resource, topic_view},
     };
 
     #[test]
@@ -283,13 +292,8 @@ mod tests {
         let (context, mut looked_at) = context_with_topics(vec![other("waits", "moved"), other("waits-on", "kept")]);
         let spec = "{cluster: orders, queues: [{name: kept}]}";
         let edited = topic(spec);
-        let view = bytes::Bytes::from(serde_json::to_vec(&topic_view(&edited)).unwrap());
-        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-            let declares = call.method == http::Method::PUT;
-            let body = if declares { view.clone() } else { bytes::Bytes::from_static(br#"{"entry":1}"#) };
-            Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
-        });
-        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+        let view = serde_json::to_vec(&topic_view(&edited)).unwrap();
+        let client = topic_broker(move |_| Some((StatusCode::OK, view.clone())));
         let before = topic_view(&topic("{cluster: orders, queues: [{name: kept}, {name: moved}]}"));
         let link = Some(Link { client, view: Some(Arc::new(before)) });
         let observed = Observed { cluster: formed(), link, ..Observed::default() };
@@ -314,13 +318,8 @@ mod tests {
         for (before, expected) in [(None, vec!["waits"]), (Some(drifted), vec!["waits"]), (Some(edited), vec![])] {
             let (context, mut looked_at) =
                 context_with_topics(vec![other("waits", "billing"), other("waits-on", "mails")]);
-            let view = bytes::Bytes::from(serde_json::to_vec(&topic_view(&billing)).unwrap());
-            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-                let declares = call.method == http::Method::PUT;
-                let body = if declares { view.clone() } else { bytes::Bytes::from_static(br#"{"entry":1}"#) };
-                Box::pin(std::future::ready(Some((http::StatusCode::OK, body))))
-            });
-            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
+            let view = serde_json::to_vec(&topic_view(&billing)).unwrap();
+            let client = topic_broker(move |_| Some((StatusCode::OK, view.clone())));
             let link = Some(Link { client, view: before.map(Arc::new) });
             let observed = Observed { cluster: formed(), link, ..Observed::default() };
             let outcome =
@@ -353,21 +352,17 @@ mod tests {
             let heard = Arc::clone(&removals);
             let view = serde_json::to_vec(&topic_view(&renamed)).unwrap();
             let owned = serde_json::to_vec(&AdminError::new(Refusal::Owned, "it is another one's")).unwrap();
-            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+            let client = topic_broker(move |call| {
                 let mut heard = heard.lock().unwrap();
-                let (status, body) = if call.method == http::Method::GET {
-                    (http::StatusCode::OK, br#"{"entry":1}"#.to_vec())
-                } else if call.method == http::Method::DELETE {
+                if call.method == Method::DELETE {
                     heard.push(serde_json::from_slice(&call.body).unwrap());
-                    (http::StatusCode::NO_CONTENT, Vec::new())
+                    Some((StatusCode::NO_CONTENT, Vec::new()))
                 } else if heard.is_empty() {
-                    (http::StatusCode::CONFLICT, owned.clone())
+                    Some((StatusCode::CONFLICT, owned.clone()))
                 } else {
-                    (http::StatusCode::OK, view.clone())
-                };
-                Box::pin(std::future::ready(Some((status, bytes::Bytes::from(body)))))
+                    Some((StatusCode::OK, view.clone()))
+                }
             });
-            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
             let observed =
                 Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
             let outcome =
@@ -392,18 +387,14 @@ mod tests {
             let removals = Arc::new(Mutex::new(0_u32));
             let heard = Arc::clone(&removals);
             let owned = serde_json::to_vec(&AdminError::new(Refusal::Owned, "it is another one's")).unwrap();
-            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-                let (status, body) = if call.method == http::Method::GET {
-                    (http::StatusCode::OK, br#"{"entry":1}"#.to_vec())
-                } else if call.method == http::Method::DELETE {
+            let client = topic_broker(move |call| {
+                if call.method == Method::DELETE {
                     *heard.lock().unwrap() += 1;
-                    (http::StatusCode::NO_CONTENT, Vec::new())
+                    Some((StatusCode::NO_CONTENT, Vec::new()))
                 } else {
-                    (http::StatusCode::CONFLICT, owned.clone())
-                };
-                Box::pin(std::future::ready(Some((status, bytes::Bytes::from(body)))))
+                    Some((StatusCode::CONFLICT, owned.clone()))
+                }
             });
-            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
             let observed =
                 Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
             let outcome =
@@ -417,11 +408,10 @@ mod tests {
     async fn a_removal_names_the_queues_that_the_resource_has() {
         let told = Arc::new(Mutex::new(Vec::new()));
         let heard = Arc::clone(&told);
-        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+        let client = topic_broker(move |call| {
             heard.lock().unwrap().push(serde_json::from_slice::<TopicRemoval>(&call.body).unwrap().queues);
-            Box::pin(async { Some((http::StatusCode::NO_CONTENT, bytes::Bytes::new())) })
+            Some((StatusCode::NO_CONTENT, Vec::new()))
         });
-        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
         let cluster = ClusterState::Formed(Formed { brokers: 3, mirrors: Some(3), paused: false });
         let observed = Observed { cluster, link: Some(Link { client, view: None }), ..Observed::default() };
         // What is checked of one that is being deleted has no queues.
@@ -448,11 +438,10 @@ mod tests {
         let (context, _looked_at) = context_with_topics(vec![resource.clone(), other]);
         let told = Arc::new(Mutex::new(Vec::new()));
         let heard = Arc::clone(&told);
-        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+        let client = topic_broker(move |call| {
             heard.lock().unwrap().push(serde_json::from_slice::<TopicRemoval>(&call.body).unwrap());
-            Box::pin(async { Some((http::StatusCode::NO_CONTENT, bytes::Bytes::new())) })
+            Some((StatusCode::NO_CONTENT, Vec::new()))
         });
-        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
         let observed = Observed { cluster: formed(), link: Some(Link { client, view: None }), ..Observed::default() };
         let named = topic(&format!("{{cluster: orders, deletionPolicy: {policy}}}"));
         assert_eq!(remove(&resource, &named, &observed, &context).await.unwrap(), None);
@@ -517,20 +506,13 @@ mod tests {
         ] {
             let calls = Arc::new(Mutex::new(Vec::new()));
             let heard = Arc::clone(&calls);
-            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-                if call.method == http::Method::GET {
-                    return Box::pin(std::future::ready(Some((
-                        http::StatusCode::OK,
-                        bytes::Bytes::from_static(br#"{"entry":1}"#),
-                    ))));
-                }
-                let declares = call.method == http::Method::PUT;
+            let client = topic_broker(move |call| {
+                let declares = call.method == Method::PUT;
                 let declared = declares.then(|| serde_json::from_slice::<TopicDeclaration>(&call.body).unwrap());
                 heard.lock().unwrap().push(declared);
                 // A declaration that fails holds nothing up.
-                Box::pin(async move { (!declares).then_some((http::StatusCode::NO_CONTENT, bytes::Bytes::new())) })
+                (!declares).then_some((StatusCode::NO_CONTENT, Vec::new()))
             });
-            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
             let link = Some(Link { client, view: Some(Arc::new(view)) });
             let observed = Observed { cluster: formed(), link, ..Observed::default() };
             let named = topic("{cluster: orders, deletionPolicy: Retain}");
@@ -552,20 +534,15 @@ mod tests {
             ("partitions: 1, retention: {age: 1h}, queues: [{name: retained}]", Refusal::NotEmpty, false),
             ("partitions: 2, retention: {age: 1h}", Refusal::NotEmpty, false),
         ] {
-            let said = bytes::Bytes::from(serde_json::to_vec(&AdminError::new(refusal, "it stays")).unwrap());
+            let said = serde_json::to_vec(&AdminError::new(refusal, "it stays")).unwrap();
             let calls = Arc::new(Mutex::new(Vec::new()));
             let heard = Arc::clone(&calls);
-            let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-                if call.method == http::Method::GET {
-                    let seen = bytes::Bytes::from_static(br#"{"entry":1}"#);
-                    return Box::pin(std::future::ready(Some((http::StatusCode::OK, seen))));
-                }
-                let declares = call.method == http::Method::PUT;
+            let client = topic_broker(move |call| {
+                let declares = call.method == Method::PUT;
                 let declared = declares.then(|| serde_json::from_slice::<TopicDeclaration>(&call.body).unwrap());
                 heard.lock().unwrap().push(declared);
-                Box::pin(std::future::ready((!declares).then_some((http::StatusCode::CONFLICT, said.clone()))))
+                (!declares).then_some((StatusCode::CONFLICT, said.clone()))
             });
-            let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
             let link = Some(Link { client, view: Some(Arc::new(topic_view(&topic(&spec(before))))) });
             let observed = Observed { cluster: formed(), link, ..Observed::default() };
             let named = topic("{cluster: orders, deletionPolicy: DeleteIfEmpty}");

@@ -53,13 +53,13 @@ fn note(topic: &CheckedTopic, before: &TopicView, context: &Context) -> Option<S
 mod tests {
     use std::sync::Mutex;
 
-    use ferrymq_admin_api::{Client as AdminClient, InMemory, InMemoryAnswer, InMemoryCall};
+    use http::{Method, StatusCode};
     use kube::{Client, client::Body};
     use serde_json::Value;
 
     use super::*;
     use crate::{
-        fixture::{context_with_client, context_with_topics, formed, topic, topic_resource, topic_view},
+        fixture::{context_with_client, context_with_topics, formed, topic, topic_broker, topic_resource, topic_view},
         links::Link,
         topic::{
             apply::{carry_out, remove},
@@ -103,17 +103,13 @@ mod tests {
 
         let successor = CheckedTopic::check(&renamed).unwrap();
         let view = serde_json::to_vec(&topic_view(&successor)).unwrap();
-        let brokers: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
-            let (status, body) = if call.method == http::Method::GET {
-                (http::StatusCode::OK, br#"{"entry":1}"#.to_vec())
-            } else if call.method == http::Method::DELETE {
-                (http::StatusCode::NO_CONTENT, Vec::new())
+        let client = topic_broker(move |call| {
+            if call.method == Method::DELETE {
+                Some((StatusCode::NO_CONTENT, Vec::new()))
             } else {
-                (http::StatusCode::OK, view.clone())
-            };
-            Box::pin(std::future::ready(Some((status, bytes::Bytes::from(body)))))
+                Some((StatusCode::OK, view.clone()))
+            }
         });
-        let client = AdminClient::new("http://127.0.0.1:1", "token").unwrap().answered_by(brokers);
         let link = Some(Link { client, view: Some(Arc::new(topic_view(&topic(&had)))) });
         let observed = Observed { cluster: formed(), link, ..Observed::default() };
         if is_gone {

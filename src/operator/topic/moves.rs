@@ -28,6 +28,25 @@ pub(super) fn checked(plan: Plan, topic: &CheckedTopic, observed: &Observed, con
     edits.kept_queue(topic, view).map_or(plan, Plan::Conflict)
 }
 
+/// The queues that an edit takes out and that another topic would adopt: the brokers are not to delete them for being empty. Not
+/// where that one asks for other mirrors, which only a queue that is made anew gets.
+pub(super) fn awaited(
+    topic: &CheckedTopic,
+    view: Option<&TopicView>,
+    default_mirrors: Option<i32>,
+    context: &Context,
+) -> Vec<String> {
+    let Some(TopicView { declaration: told, .. }) = view else { return Vec::new() };
+    let left_out: Vec<&str> =
+        told.queues.iter().map(|had| had.name.as_str()).filter(|name| !names(topic, name)).collect();
+    let mirrors = |asked: Option<u8>| asked.map(i32::from).or(default_mirrors);
+    let mut takers = neighbours(topic, &wanting_queues(topic, &left_out, &context.topics));
+    takers.retain(|taker| {
+        taker.adoption == AdoptionPolicy::AdoptIfCompatible && mirrors(taker.mirrors) == mirrors(told.mirrors)
+    });
+    left_out.into_iter().filter(|queue| takers.iter().any(|taker| names(taker, queue))).map(str::to_owned).collect()
+}
+
 /// The edits that one depends on.
 struct Edits<'a> {
     context: &'a Context,
@@ -137,10 +156,13 @@ fn names(topic: &CheckedTopic, queue: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    };
 
     use bytes::Bytes;
-    use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall};
+    use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, TopicDeclaration};
     use ferrymq_api::MessageQueue;
     use kube::runtime::watcher::Event;
     use serde_json::json;
@@ -148,10 +170,10 @@ mod tests {
     use super::*;
     use crate::{
         error::ReconcileError,
-        fixture::{self, context_with_topics, formed, topic_resource, topic_view},
+        fixture::{self, context_with_topics, formed, topic_broker, topic_resource, topic_view},
         links::Link,
         names::TOPIC_FINALIZER,
-        topic::{plan::next, step},
+        topic::{apply::carry_out, plan::next, step},
         watched::{Watched, resources},
     };
 
@@ -228,6 +250,33 @@ mod tests {
             // It gets as far as its status, for which there is no API server.
             assert!(matches!(step(&giver, &context).await, Err(ReconcileError::Status { .. })), "{taker}");
             assert_eq!(declared.load(Ordering::Relaxed), is_declared, "{taker}");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_brokers_are_told_not_to_delete_a_queue_that_another_topic_would_adopt_as_it_is() {
+        let giver = resource("giver", "kept");
+        let edited = CheckedTopic::check(&giver).unwrap();
+        let before = topic_view(&CheckedTopic::check(&resource("giver", "kept moved dropped")).unwrap());
+        for (name, mirrors, moving) in
+            [("taker", None, "moved"), ("taker", Some(3), "moved"), ("taker", Some(1), ""), ("refusing", None, "")]
+        {
+            let mut taker = resource(name, "moved");
+            taker.spec.mirrors = mirrors;
+            let (context, _looked_at) = context_with_topics(vec![giver.clone(), taker]);
+            let told = Arc::new(Mutex::new(Vec::new()));
+            let heard = Arc::clone(&told);
+            let view = serde_json::to_vec(&topic_view(&edited)).unwrap();
+            let client = topic_broker(move |call| {
+                let declaration: TopicDeclaration = serde_json::from_slice(&call.body).unwrap();
+                heard.lock().unwrap().push(declaration.moving.join(" "));
+                Some((http::StatusCode::OK, view.clone()))
+            });
+            let link = Some(Link { client, view: Some(Arc::new(before.clone())) });
+            let observed = Observed { cluster: formed(), link, ..Observed::default() };
+            let outcome = carry_out(&giver, &edited, &observed, next(&edited, &observed), &context).await;
+            assert!(matches!(outcome, Plan::Settled { .. }), "{outcome:?}");
+            assert_eq!(*told.lock().unwrap(), [moving], "{name} {mirrors:?}");
         }
     }
 

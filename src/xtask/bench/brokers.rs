@@ -209,6 +209,7 @@ impl Brokers {
             bindings: Vec::new(),
             queues: vec![QueueInTopic { name: queue.to_owned(), routing_keys: Vec::new() }],
             log: None,
+            moving: Vec::new(),
         };
         let client = self.clients.first().context("there are brokers")?;
         self.runtime.block_on(client.declare_topic(&declaration))?;

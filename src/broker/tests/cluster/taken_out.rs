@@ -61,3 +61,22 @@ async fn a_topic_that_adopts_nothing_is_told_how_it_gets_a_queue_back_with_its_m
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_queue_that_moves_to_another_topic_takes_what_is_published_to_it_meanwhile() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let (node, mut client) = (cluster.node(0), cluster.client(0).await);
+        node.declare_topic(topic("giver", &["moved", "dropped"]), None).await.unwrap();
+        let view = node.declare_topic_moving(topic("giver", &[]), &["moved".to_owned()], None).await.unwrap();
+        assert_eq!((view.topic, view.drift), (topic("giver", &[]), String::new()));
+        assert_eq!(client.messages("moved").await, Ok(0));
+        let gone = client.messages("dropped").await;
+        assert!(matches!(gone, Err(Refusal::NotFound { .. })), "{gone:?}");
+        client.publish("moved", "m").await;
+        client.all_confirmed().await;
+        assert_eq!(node.declare_topic(topic("taker", &["moved"]), None).await.unwrap().drift, "");
+        assert_eq!(client.messages("moved").await, Ok(1));
+    })
+    .await;
+}

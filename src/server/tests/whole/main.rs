@@ -15,6 +15,7 @@ use tokio::time::sleep;
 
 mod leaderless;
 mod metrics;
+mod topics;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
