@@ -28,6 +28,7 @@ use crate::{
     settings::Settings,
     topic::Namespaces,
     user::{Holders, NextLooks, UserLinks},
+    waking::Doubted,
     watched::Resources,
 };
 
@@ -60,6 +61,7 @@ pub(crate) struct Context {
     pub(crate) users: Resources<User>,
     pub(crate) user_links: UserLinks,
     pub(crate) orphans: NextLooks,
+    pub(crate) doubted: Doubted,
     pub(crate) holders: Holders,
     /// All backups, as the watch knows them.
     pub(crate) backups: Resources<Backup>,
@@ -101,6 +103,7 @@ impl Context {
             connections: Connections::default(),
             user_links: UserLinks::new(client.clone()),
             orphans: NextLooks::default(),
+            doubted: Doubted::default(),
             holders: Holders::default(),
             namespaces: Namespaces::default(),
             remembered: Remembered::default(),

@@ -51,7 +51,7 @@ use crate::{
     topic,
     touched::Touched,
     user,
-    waking::{is_of, is_user_of, reads, wake, wake_any, woken},
+    waking::{doubted_users, is_of, is_user_of, reads, wake, wake_any, woken},
     watched::{Resources, Watched, resources, say_unreadable},
 };
 
@@ -392,7 +392,8 @@ async fn users(
         })
         .watches_stream(patient(secrets), move |secret: Touched<Secret>| {
             wake(&known, &of_secret, |user| reads(user, &secret))
-        });
+        })
+        .reconcile_on(doubted_users(Arc::clone(&context)));
     control("User", controller, |it, context| Box::pin(user::reconcile_watched(it, context)), context, metrics).await;
 }
 

@@ -1,9 +1,16 @@
 //! Which resources are looked at because something else has changed.
 
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
 use ferrymq_api::{MessageQueue, User};
+use futures::{Stream, StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Resource, ResourceExt, runtime::reflector::ObjectRef};
 use serde_json::Value;
+use tokio::sync::Notify;
 
 use crate::{
     context::Context,
@@ -11,6 +18,37 @@ use crate::{
     touched::Touched,
     watched::{Resources, Watched},
 };
+
+/// Clusters whose brokers may have forgotten what they were told of users, by namespace and name. No watch tells of that.
+#[derive(Default)]
+pub(crate) struct Doubted {
+    clusters: Mutex<BTreeSet<(Option<String>, String)>>,
+    added: Notify,
+}
+
+impl Doubted {
+    /// Has all users of this cluster looked at.
+    pub(crate) fn add(&self, cluster: &MessageQueue) {
+        self.clusters().insert((cluster.namespace(), cluster.name_any()));
+        self.added.notify_one();
+    }
+
+    fn clusters(&self) -> MutexGuard<'_, BTreeSet<(Option<String>, String)>> {
+        self.clusters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The users of each cluster that comes to be [`Doubted`]. For one listener only.
+pub(crate) fn doubted_users(context: Arc<Context>) -> impl Stream<Item = ObjectRef<Watched<User>>> + Send + 'static {
+    let next = |context: Arc<Context>| async move {
+        context.doubted.added.notified().await;
+        let clusters = std::mem::take(&mut *context.doubted.clusters());
+        let is_concerned = |user: &User| clusters.contains(&(user.namespace(), user.spec.cluster.clone()));
+        let users = wake(&context.users, &context, is_concerned);
+        Some((stream::iter(users), context))
+    };
+    stream::unfold(context, next).flatten()
+}
 
 /// Those that something happened to: they are looked at, and what they wait for may be soon.
 pub(crate) fn wake_any<K: Resource<DynamicType = ()> + Clone + 'static>(

@@ -56,7 +56,8 @@ impl NextLooks {
     }
 }
 
-/// Removes them from the brokers, by the one that runs as this process; or gives why not.
+/// Removes them from the brokers, by the one that runs as this process; or gives why not. All other users of the
+/// cluster are looked at then: where volumes were brought back, they have their passwords and permissions of before.
 pub(crate) async fn remove_orphans(
     resource: &MessageQueue,
     client: &AdminClient,
@@ -81,6 +82,7 @@ pub(crate) async fn remove_orphans(
         tracing::info!(%cluster, user = %removal.name, "removed, as its resource is gone, and told no broker");
     }
     context.user_links.forget(&namespace, &cluster);
+    context.doubted.add(resource);
     context.orphans.looked(&resource.uid().unwrap_or_default(), process);
     Ok(())
 }
@@ -112,11 +114,13 @@ fn orphans(known: &[UserView], living: &[Arc<User>], unreadable: &[String]) -> V
 mod tests {
     use bytes::Bytes;
     use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, Owner, UserDeclared, UserList};
+    use futures::StreamExt as _;
 
     use super::*;
     use crate::{
         fixture::{context_with_users, resource, user_resource},
         user::links::UserLink,
+        waking::doubted_users,
     };
 
     fn known(name: &str, uid: Option<&str>) -> UserView {
@@ -183,6 +187,25 @@ mod tests {
             let removal = UserRemoval { name: "billing".to_owned(), owner_uid: owner.to_owned(), delete: true };
             assert_eq!(*told.lock().unwrap(), Vec::from_iter(is_removed.then_some(removal)), "{owner}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_that_may_have_earlier_passwords_has_the_users_of_its_cluster_looked_at_once() {
+        let broker: InMemory = Arc::new(|_: InMemoryCall| -> InMemoryAnswer {
+            let list = serde_json::to_vec(&UserList { users: Vec::new(), more: false }).unwrap();
+            Box::pin(std::future::ready(Some((http::StatusCode::OK, Bytes::from(list)))))
+        });
+        let client = UserLink::to_nobody().client.answered_by(broker);
+        let billing = user_resource("{cluster: orders}");
+        let (mut stranger, mut elsewhere) = (billing.clone(), billing.clone());
+        (stranger.metadata.name, stranger.spec.cluster) = (Some("stranger".to_owned()), "another".to_owned());
+        elsewhere.metadata.namespace = Some("elsewhere".to_owned());
+        let context = Arc::new(context_with_users(vec![billing, stranger, elsewhere]));
+        remove_orphans(&resource("{storage: {size: 1Gi}}"), &client, "p", &context).await.unwrap();
+        let mut woken = doubted_users(context).boxed();
+        let user = timeout(PATIENCE, woken.next()).await.unwrap().unwrap();
+        assert_eq!((user.namespace.as_deref(), user.name.as_str()), (Some("shop"), "billing"));
+        assert!(timeout(EVERY, woken.next()).await.is_err());
     }
 
     #[tokio::test]
