@@ -104,7 +104,9 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
         "no scheduled backup is made or verified, and the archive is not looked at, for the reason that Ready gives";
     let of_mirrors = "mirrors and volumes are not looked at, for the reason that Ready gives: mend that before you stop a \
                       broker or delete a claim";
+    let of_certificates = "the operator neither looks at certificates nor renews them, for the reason that Ready gives";
     let unseen = [
+        (ConditionType::CertificatesValid, of_certificates),
         (ConditionType::BackupHealthy, of_backups),
         (ConditionType::ContinuousArchiving, of_backups),
         (ConditionType::RestoreVerified, of_backups),
@@ -394,6 +396,17 @@ mod tests {
                 assert_eq!(refused(after.clone()), after, "it is written once");
             }
         }
+    }
+
+    #[test]
+    fn certificates_are_not_said_to_be_renewed_while_the_spec_is_refused() {
+        let (kind, mut resource) = (ConditionType::CertificatesValid, resource(THREE));
+        resource.status.get_or_insert_default().conditions =
+            vec![condition(&[], kind, Some(true), Reason::Unknown, "", Some(1))];
+        let invalid = Trouble { reason: Reason::Invalid, message: "no such hour".to_owned(), stalls: true };
+        let (held, _, message) = says(&of_obstacle(&resource, &serving(), invalid), kind);
+        assert_eq!(held, "Unknown");
+        assert!(message.contains("nor renews them"), "{message}");
     }
 
     #[test]
