@@ -21,7 +21,7 @@ use crate::{
     context::{Context, Step},
     error::{ReconcileError, chain},
     finalizers,
-    links::{LinkError, find, find_with_pod},
+    links::{LinkError, find_with_pod},
     message_queue::archive_mark,
     names::BACKUP_FINALIZER,
     own_brokers::recorded_id,
@@ -231,10 +231,12 @@ async fn remove(
         let removal = removal.clone();
         async move { client.remove_backup(&removal).await }
     };
-    match find(&context.client, &key, of.as_deref().and_then(recorded_id), ask).await {
-        Ok(_) => {
-            let note = format!("what backup {} had in the archive is gone, but for what others need", backup.name);
-            context.tell(resource, EventType::Normal, "BackupRemoved", "Remove", note).await;
+    match find_with_pod(&context.client, &key, of.as_deref().and_then(recorded_id), ask).await {
+        Ok((pod, ..)) => {
+            let made_at = resource.status.as_ref().and_then(|status| status.archive.as_deref());
+            let removed_at = of.and_then(|cluster| archive_mark::of_pod(&cluster, &pod));
+            let (kind, reason, note) = removal_event(&backup.name, made_at, removed_at.as_deref());
+            context.tell(resource, kind, reason, "Remove", note).await;
             Ok(Ok(()))
         }
         Err(LinkError::Reconcile(error)) => Err(error),
@@ -242,9 +244,30 @@ async fn remove(
     }
 }
 
+/// What is told of a removal, by the marks of the archive that the backup was made in and of the one that the brokers have now.
+fn removal_event(name: &str, made_at: Option<&str>, removed_at: Option<&str>) -> (EventType, &'static str, String) {
+    if made_at.zip(removed_at).is_some_and(|(then, now)| then != now) {
+        let note = format!(
+            "backup {name} was made at another destination, or of an earlier cluster, and may still be there: \
+             `ferrymq ctl backup list` shows that. Delete its object below backups/ if it is not wanted"
+        );
+        return (EventType::Warning, "BackupLeft", note);
+    }
+    let note = format!("what backup {name} had in the archive is gone, but for what others need");
+    (EventType::Normal, "BackupRemoved", note)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_backup_is_not_said_to_be_gone_from_an_archive_that_the_brokers_have_no_more() {
+        let reason = |made_at, removed_at| removal_event("nightly", made_at, removed_at).1;
+        assert_eq!(reason(Some("first"), Some("second")), "BackupLeft");
+        assert_eq!(reason(Some("first"), Some("first")), "BackupRemoved");
+        assert_eq!(reason(None, Some("first")), "BackupRemoved");
+    }
 
     #[test]
     fn what_is_not_begun_within_a_day_is_given_up_and_what_takes_longer_is_not() {
