@@ -332,7 +332,12 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
                 self.patience.was_deaf = true;
                 return self.poll_gone(cx);
             }
-            match self.wire.poll_read(cx) {
+            let read = self.wire.poll_read(cx);
+            if read.is_ready() || !self.wire.is_broken() {
+                // What is left of one wait would cut the next one short.
+                self.watch = None;
+            }
+            match read {
                 // What the client sent before it went is done all the same.
                 Poll::Ready(Err(stop)) if self.has_waiting() => {
                     self.end_soon(stop);

@@ -100,3 +100,27 @@ async fn what_a_client_sent_is_done_and_nothing_is_lost_to_it_though_a_write_fai
     client.server.await.unwrap();
     assert_eq!([broker.depth("out"), broker.depth("in")], [Some((2, 0)), Some((1, 0))]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn who_goes_while_it_is_not_read_for_a_moment_loses_nothing_for_having_waited_before() {
+    static HAS_GONE: AtomicBool = AtomicBool::new(false);
+    let (broker, body) = (FakeBroker::new(), vec![7; 100 << 10]);
+    let mut client = Client::watched(&broker, Settings::default(), 4 << 20, |_| HAS_GONE.load(Ordering::Relaxed));
+    client.log_in("guest", "guest").await;
+    client.tune(0, 0, 0).await;
+    client.method(0).await;
+    client.open(1).await;
+    client.declare(1, "q").await;
+    for has_gone in [false, true] {
+        HAS_GONE.store(has_gone, Ordering::Relaxed);
+        broker.hold_publishes();
+        // More than is read behind a request.
+        for _ in 0..20 {
+            client.publish(1, "q", &body).await;
+        }
+        sleep(MOMENT).await;
+        broker.release_publishes();
+        sleep(2 * LOOK).await;
+    }
+    assert_eq!(broker.depth("q"), Some((40, 0)));
+}
