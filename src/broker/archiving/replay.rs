@@ -154,6 +154,16 @@ impl Replay {
             if breaks_off {
                 // Reads that are begun ahead would keep their turns at a directory meanwhile.
                 reading.rest = stream::empty().boxed();
+                if listed.as_ref().is_some_and(|(first, _)| *first > next) {
+                    match self.with_unlisted(next).await {
+                        Ok(Some(rest)) => {
+                            reading.rest = rest;
+                            continue;
+                        }
+                        Ok(None) => {}
+                        Err(error) => return Some((Err(error.into()), None)),
+                    }
+                }
                 match self.passed_part_with(next, reading.from).await {
                     Ok(Some(from)) => {
                         reading = self.reading(from, next);
@@ -171,6 +181,16 @@ impl Replay {
                 Err(error) => (Err(error), None),
             });
         }
+    }
+
+    /// The part that begins with this entry, where it is there though it was not listed, and those that were listed behind it. A
+    /// folder is read in no order: of two parts that are written meanwhile, its list may have only the later one.
+    async fn with_unlisted(&self, first: u64) -> Result<Option<BoxStream<'_, Listed>>, ArchiveError> {
+        let read = unless_lost(read_to_restore(|| self.archive.log_part(self.group, first)).await)?;
+        let Some(part) = read.filter(|part| part.next() > first) else { return Ok(None) };
+        let found: Listed = (first, Ok(part));
+        let later = self.reading(first.saturating_add(1), first).rest;
+        Ok(Some(stream::iter([found]).chain(later).boxed()))
     }
 
     /// The last part that begins before `from` and has this entry. Parts overlap where a leader that had lost its place wrote
@@ -303,6 +323,25 @@ mod tests {
         let entries = vec![Entry { term: 1, time: 1, command: None }; 4];
         archive.put_log(LogPart { group: 7, first: 8, term_before: 1, entries }).await.unwrap();
         assert_eq!(replay.with_later_parts().await.unwrap().last().await.unwrap(), Some(11));
+    }
+
+    /// A folder is read in no order: of the parts that are written meanwhile, its list has any.
+    #[tokio::test]
+    async fn parts_are_no_hole_that_a_list_has_passed_over_as_they_were_written_meanwhile() {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(&directory);
+        let entry = Entry { term: 1, time: 1, command: None };
+        let part = |first| LogPart { group: 7, first, term_before: 1, entries: vec![entry.clone(); 2] };
+        for first in [0, 6, 10] {
+            archive.put_log(part(first)).await.unwrap();
+        }
+        let source = ShardSource { group: 7, base: None, upto: Upto::Latest, digest: None };
+        let replay = Replay::open(&archive, &source).await.unwrap();
+        for first in [2, 4, 8, 12] {
+            archive.put_log(part(first)).await.unwrap();
+        }
+        let firsts: Vec<u64> = replay.parts(0).map(|part| part.unwrap().first).collect().await;
+        assert_eq!(firsts, [0, 2, 4, 6, 8, 10]);
     }
 
     /// The other cluster has pruned it, before the shard's turn or between two attempts.
