@@ -2,8 +2,8 @@
 //! `$serde_json::private::RawValue` for one of its own, and fails where that holds no JSON; where it does, that is
 //! unpacked, however often it is nested. Types of Kubernetes have a `Value` within, so for them the key is changed beforehand.
 //!
-//! Nor is JSON read deeper than 128 levels, or a time after 9999-12-30T22:00Z; whoever may write an object can put either into
-//! its `managedFields`.
+//! Nor is JSON read deeper than 128 levels, or a time after 9999-12-30T22:00Z or before the year 0; whoever may write an object
+//! can put either into its `managedFields`.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -17,8 +17,10 @@ use serde_json::{Map, Value};
 const SIGN: &str = "$serde_json::private::RawValue";
 /// Objects and arrays of this level are read as empty ones. Nothing that means anything is nested so deep.
 const DEEPEST: usize = 100;
-/// How a time of the last two days begins in `managedFields`, as the API server writes it. It is read as ten days earlier.
-const LAST_DAYS: &[u8] = br#""time":"9999-12-3"#;
+/// How a time begins in `managedFields`, as the API server writes it.
+const TIME: &[u8] = br#""time":""#;
+/// What one is read as that is too late or too early. The API server writes none that is shorter.
+const OTHER_TIME: &[u8] = br#""9999-01-01T00:00:00Z""#;
 
 /// A text that others may have written, where it is such JSON.
 pub(crate) fn from_text<T: DeserializeOwned>(text: &str) -> Option<T> {
@@ -65,14 +67,14 @@ fn change_signs(json: &mut [u8]) {
     }
 }
 
-/// Puts spaces in place of what is in objects and arrays of the level [`DEEPEST`], and puts the [`LAST_DAYS`] back.
+/// Puts spaces in place of what is in objects and arrays of the level [`DEEPEST`], and replaces times that cannot be read.
 fn bring_within_bounds(json: &mut [u8]) {
     let (mut level, mut begin, mut at) = (0_usize, 0, 0);
     while let Some(&byte) = json.get(at) {
         match byte {
             b'"' => {
-                if json[at..].starts_with(LAST_DAYS) {
-                    json[at + LAST_DAYS.len() - 1] = b'2';
+                if json[at..].starts_with(TIME) {
+                    replace_unreadable_time(&mut json[at + TIME.len() - 1..]);
                 }
                 at += first_text(&json[at..]).map_or(json.len(), |(_, end)| end);
             }
@@ -91,6 +93,20 @@ fn bring_within_bounds(json: &mut [u8]) {
             _ => {}
         }
         at += 1;
+    }
+}
+
+/// Puts [`OTHER_TIME`] in place of the first text, where that is a time of the last two days, or of a year that has not four
+/// digits. Any other stays: a `restoreFrom.time` of 30 February has to be refused.
+fn replace_unreadable_time(json: &mut [u8]) {
+    let Some((begin, end)) = first_text(json) else { return };
+    let text = &mut json[begin..=end];
+    if text.len() >= OTHER_TIME.len()
+        && matches!(text, [.., b'T', _, _, b':', _, _, b':', _, _, b'Z', _])
+        && (text[5] != b'-' || text.starts_with(b"\"9999-12-3"))
+    {
+        text.fill(b' ');
+        text[..OTHER_TIME.len()].copy_from_slice(OTHER_TIME);
     }
 }
 
@@ -218,5 +234,21 @@ mod tests {
         let set = Kind::StatefulSet.api(&client, "shop").get("orders").await.unwrap();
         assert_eq!(set.data["spec"], spec);
         assert_eq!(set.metadata.managed_fields.unwrap()[1].manager.as_deref(), Some("kubectl"));
+    }
+
+    /// A Secret keeps its times as seconds: one that was sent as `9999-12-31T23:59:59-01:00` comes back with five digits.
+    #[test]
+    fn a_secret_is_read_whatever_the_years_of_its_managed_fields() {
+        let times = ["2026-01-01T00:00:00Z", "10000-01-01T00:59:59Z", "-0001-12-31T23:00:00Z"];
+        let fields = times.map(|time| json!({"time": time}));
+        let metadata = json!({"labels": {"time": "9999-12-31"}, "managedFields": fields});
+        let said = json!({"metadata": metadata, "data": {"time": "Z".repeat(24)}});
+        let mut json = said.to_string().into_bytes();
+        bring_within_bounds(&mut json);
+        let secret: k8s_openapi::api::core::v1::Secret = serde_json::from_slice(&json).unwrap();
+        let read = serde_json::to_value(secret).unwrap();
+        for kept in ["/data", "/metadata/labels", "/metadata/managedFields/0"] {
+            assert_eq!(read.pointer(kept), said.pointer(kept));
+        }
     }
 }
