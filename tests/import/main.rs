@@ -6,7 +6,7 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs` | the tests |
+//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs`, `retries.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
@@ -19,6 +19,7 @@ mod import;
 mod large;
 mod limits;
 mod rabbit;
+mod retries;
 mod wire;
 
 use dev::{Home, small_shop};
@@ -173,24 +174,6 @@ async fn a_move_that_fails_again_and_again_stops_before_rabbitmq_drops_what_it_g
     assert!(said[0].contains(CARRIER) && said[2].contains("drops after 2"), "{said:?}");
     to.exchange_delete(CARRIER.into(), Default::default()).await.unwrap();
     import.succeeds(&["--despite-delivery-limit"]);
-    goods::take(&home.uri(), "paid", 1..2).await;
-}
-
-#[tokio::test]
-async fn a_message_that_is_published_again_by_the_way_that_it_came_reaches_its_queue() {
-    let (rabbit, home) = (Rabbit::with("retried"), Home::with(&small_shop()));
-    let _dev = home.start();
-    let (_from, from) = rabbit.channel().await;
-    goods::declare(&from, "paid", "classic").await;
-    goods::put(&from, "paid", 1..2).await;
-    Import::new(&rabbit, &home).succeeds(&[]);
-    let (_to, to) = rabbit::channel(&home.uri()).await;
-    let got = to.basic_get("paid".into(), Default::default()).await.unwrap().unwrap().delivery;
-    assert_eq!(got.exchange.as_str(), CARRIER);
-    let (exchange, key) = (got.exchange.clone(), got.routing_key.clone());
-    let again = to.basic_publish(exchange, key, Default::default(), &got.data, got.properties.clone()).await;
-    assert!(again.unwrap().await.unwrap().is_ack());
-    got.ack(Default::default()).await.unwrap();
     goods::take(&home.uri(), "paid", 1..2).await;
 }
 
