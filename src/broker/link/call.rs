@@ -480,6 +480,13 @@ mod tests {
         assert!(matches!(decode(&get[..get.len() - 1]), Ok(Call::Get { room: 9, term: 0, .. })));
         let back_up = encode(&Call::BackUpShard { shard: 1, backup: "nightly".to_owned(), step: BackupStep::Cut });
         assert!(matches!(decode(&back_up[..back_up.len() - 1]), Ok(Call::BackUpShard { step: BackupStep::Base, .. })));
+        let (shards, is_short_of_memory) = (Vec::new(), true);
+        let leads =
+            encode(&Notice::Leads { shards, alarm: None, accepts: true, epoch: 1, time: 2, is_short_of_memory });
+        assert!(matches!(
+            decode(&leads[..leads.len() - 1]),
+            Ok(Notice::Leads { time: 2, is_short_of_memory: false, .. })
+        ));
         let propose = encode(&Call::Propose { command: vec![7], seen: Some(9) });
         assert_eq!(propose[..], [2, 1, 7, 1, 9]);
         assert!(matches!(decode(&propose[..3]), Ok(Call::Propose { seen: None, .. })));
