@@ -2,6 +2,7 @@
 
 mod cluster;
 mod gaps;
+mod unlisted;
 
 use std::{
     collections::{BTreeSet, BinaryHeap},

@@ -183,11 +183,10 @@ impl Replay {
         }
     }
 
-    /// The part that begins with this entry, where it is there though it was not listed, and those that were listed behind it. A
-    /// folder is read in no order: of two parts that are written meanwhile, its list may have only the later one.
+    /// The part that begins with this entry, where it is there though it was not listed, and those that were listed behind it.
     async fn with_unlisted(&self, first: u64) -> Result<Option<BoxStream<'_, Listed>>, ArchiveError> {
-        let read = unless_lost(read_to_restore(|| self.archive.log_part(self.group, first)).await)?;
-        let Some(part) = read.filter(|part| part.next() > first) else { return Ok(None) };
+        let read = read_to_restore(|| self.archive.unlisted_log_part(self.group, first)).await?;
+        let Some(part) = read else { return Ok(None) };
         let found: Listed = (first, Ok(part));
         let later = self.reading(first.saturating_add(1), first).rest;
         Ok(Some(stream::iter([found]).chain(later).boxed()))

@@ -123,31 +123,83 @@ impl Checker {
             let archive = &archive;
             async move { (first, archive.log_part(group, first).await) }
         };
-        let mut parts = std::pin::pin!(stream::iter(firsts.iter().copied()).map(read).buffered(AHEAD));
-        while let Some((first, part)) = parts.next().await {
-            let name = archive.name_of_log(group, first);
-            let size = |part: &LogPart| part.entries.iter().map(LogPart::bytes_of).sum();
-            let Some(part) = self.keep(&name, part, size)? else {
-                joined.pass_over();
-                continue;
-            };
-            match joined.take(&part) {
-                None => {}
-                Some(Break::Hole { from, before }) if gaps.cover(from, before) => {}
-                Some(Break::Hole { from, before }) => self.hole(group, from, before),
-                Some(Break::Terms { before, said }) => {
-                    let why =
-                        format!("it goes on behind an entry of term {said}, and the one before it is of {before}");
-                    self.findings.push(Finding { kind: Kind::Damaged, object: name, why });
-                }
+        let mut parts = Box::pin(stream::iter(firsts.iter().copied()).map(read).buffered(AHEAD));
+        for (at, listed) in firsts.iter().copied().enumerate() {
+            if lacking(&joined, gaps, listed).is_some() {
+                // Reads that are begun ahead would keep their turns at a directory meanwhile.
+                let rest = firsts.get(at..).unwrap_or_default();
+                parts = Box::pin(stream::iter(rest.iter().copied()).map(read).buffered(AHEAD));
             }
+            while let Some(first) = lacking(&joined, gaps, listed) {
+                let Some(part) = archive.unlisted_log_part(group, first).await.transpose() else { break };
+                self.join(group, first, part, &mut joined, gaps)?;
+            }
+            let Some((first, part)) = parts.next().await else { break };
+            self.join(group, first, part, &mut joined, gaps)?;
         }
         Ok(joined.next())
+    }
+
+    /// Goes on behind a part of a log; what is wrong with it, or is missing before it, is noted.
+    fn join(
+        &mut self,
+        group: u32,
+        first: u64,
+        read: Result<LogPart, ArchiveError>,
+        joined: &mut Joined,
+        gaps: &Gaps,
+    ) -> Result<(), ArchiveError> {
+        let name = self.archive.name_of_log(group, first);
+        let size = |part: &LogPart| part.entries.iter().map(LogPart::bytes_of).sum();
+        let Some(part) = self.keep(&name, read, size)? else {
+            joined.pass_over();
+            return Ok(());
+        };
+        match joined.take(&part) {
+            None => {}
+            Some(Break::Hole { from, before }) if gaps.cover(from, before) => {}
+            Some(Break::Hole { from, before }) => self.hole(group, from, before),
+            Some(Break::Terms { before, said }) => {
+                let why = format!("it goes on behind an entry of term {said}, and the one before it is of {before}");
+                self.findings.push(Finding { kind: Kind::Damaged, object: name, why });
+            }
+        }
+        Ok(())
     }
 
     /// Entries of a log are not there.
     pub(super) fn hole(&mut self, group: u32, from: u64, before: u64) {
         let why = format!("entries {from} to {} of the log of shard {group} are nowhere", before.saturating_sub(1));
         self.findings.push(Finding::missing(&self.archive.name_of_log(group, from), why));
+    }
+}
+
+/// The entry that should come next, where that is before the next part that was listed.
+fn lacking(joined: &Joined, gaps: &Gaps, listed: u64) -> Option<u64> {
+    joined.next().map(|next| gaps.behind(next)).filter(|next| *next < listed)
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_archive::{Destination, Entry, Gap, Place};
+
+    use super::*;
+
+    /// A folder is read in no order: of the parts that are written meanwhile, its list has any.
+    #[tokio::test]
+    async fn parts_that_a_list_has_passed_over_are_read_and_only_those_that_are_not_there_are_missing() {
+        let directory = tempfile::tempdir().unwrap();
+        let destination = Destination::open(Place::Directory { path: directory.path().to_owned() }).unwrap();
+        let archive = Archive::new(destination, "shop/orders/1", None);
+        for first in [0, 2, 4, 6, 20, 22, 24, 28] {
+            let entries = vec![Entry { term: 1, time: 1, command: None }; 2];
+            archive.put_log(LogPart { group: 1, first, term_before: 1, entries }).await.unwrap();
+        }
+        let gaps = Gaps::of(&[Base::stand_in(1, (1, 19), Gap { from: 8, complete_until: 1 }, 2)]);
+        let mut checker = Checker::new(archive.clone());
+        assert_eq!(checker.log(1, &[0, 6, 22, 28], Some(0), &gaps).await.unwrap(), Some(30));
+        let why = "entries 26 to 27 of the log of shard 1 are nowhere".to_owned();
+        assert_eq!(checker.findings, [Finding::missing(&archive.name_of_log(1, 26), why)]);
+        assert_eq!(checker.objects, 8);
     }
 }

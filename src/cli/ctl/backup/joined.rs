@@ -16,11 +16,16 @@ impl Gaps {
 
     /// All entries from one on and before the other are known not to be there.
     pub(super) fn cover(&self, from: u64, before: u64) -> bool {
+        self.behind(from) >= before
+    }
+
+    /// The first entry from this one on that should be there.
+    pub(super) fn behind(&self, from: u64) -> u64 {
         let mut at = from;
         while let Some(next) = self.0.get(&at).copied().filter(|next| *next > at) {
             at = next;
         }
-        at >= before
+        at
     }
 }
 
