@@ -108,6 +108,21 @@ impl Clocks {
         let middle = (at(heard.len() / 2, |heard| heard.last.now())?, at(clocks / 2, Heard::latest)?);
         is_majority(clocks, others.len() + 1).then_some(middle)
     }
+
+    /// The latest time that the clocks of most of all nodes are known to have reached: most of those that are known may be few.
+    fn reached(&self, others: &[NodeId], own: u64) -> Option<u64> {
+        #[cfg(feature = "simulation")]
+        if ferrymq_replication::simulation::Flaw::BelieveOwnClock.is_set() {
+            return Some(own);
+        }
+        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let told = others.iter().filter_map(|node| known.get(node)).map(|heard| heard.last.now());
+        let mut times: Vec<u64> = told.chain([own]).collect();
+        times.sort_unstable();
+        let nodes = others.len() + 1;
+        let time = times.into_iter().nth_back(nodes / 2)?;
+        Some(if time.abs_diff(own) < SAME.unsigned_abs() { own } else { time })
+    }
 }
 
 impl Inner {
@@ -117,6 +132,12 @@ impl Inner {
         let own = task::time_of_day();
         let (least, _) = self.clocks.agreed(&self.others(), own)?;
         Some(own.saturating_add_signed(least))
+    }
+
+    /// The same, but earlier where the clocks that are not known could make it so. That is too careful for what is put in order by
+    /// its time: one clock that is behind can decide it.
+    pub(super) fn time_to_trim_by(&self) -> Option<u64> {
+        self.clocks.reached(&self.others(), task::time_of_day())
     }
 
     /// By how many milliseconds what entries are stamped with is ahead of this node's clock; none while it is not known what the

@@ -216,7 +216,7 @@ impl Inner {
             });
             found.collect::<Vec<_>>()
         });
-        let time = self.time();
+        let time = self.time_to_trim_by();
         // Else all of a backup that is older than the retention would go before anybody can read it:
         // docs/decisions/0029-the-age-of-a-restored-log.md.
         let by_last_message = self.settings.restore_from.is_some()
@@ -476,6 +476,22 @@ mod tests {
         assert!(outbox.is_idle());
         node.trim_logs(&mut under_way);
         assert_eq!(outbox.under_way(), one, "behind the answer it is looked again");
+    }
+
+    #[tokio::test]
+    async fn two_clocks_of_five_that_are_ahead_make_nothing_old_while_two_others_are_not_known() {
+        const HOUR: u64 = 3_600_000;
+        let (node, queue, _) = leader().await;
+        overfill(&node, &queue).await;
+        let kept = Retention { age: Some(HOUR), bytes: None };
+        node.catalogue.get().unwrap().group.machine().catalogue.logs.queues.insert(queue.id.get(), kept);
+        node.link_to(BTreeMap::from([(2, 1), (3, 2), (4, 3), (5, 4)]));
+        let (outbox, ahead) = (node.outbox(queue.shard), ferrymq_replication::task::time_of_day() + 2 * HOUR);
+        for (other, stays) in [(2, true), (3, true), (4, false)] {
+            node.clocks.learn(other, ahead);
+            node.trim_logs(&mut BTreeMap::new());
+            assert_eq!(outbox.is_idle(), stays, "once node {other} has told its time");
+        }
     }
 
     #[tokio::test]
