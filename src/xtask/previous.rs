@@ -58,6 +58,7 @@ impl Previous {
         println!("previous: building {COMMIT}");
         export(&project.root, &source)?;
         mark(&source, &project.version()?)?;
+        share_profiles(&project.root, &source)?;
         let built = binary::build_in(&source, project.target(), &UNOPTIMISED)?;
         if previous.charts.exists() {
             fs::remove_dir_all(&previous.charts)?;
@@ -103,6 +104,29 @@ fn marked(text: &str, version: &str) -> String {
     marked
 }
 
+/// Gives a checkout the profiles of this one: cargo builds a dependency once more for any setting that differs.
+fn share_profiles(root: &Path, folder: &Path) -> anyhow::Result<()> {
+    let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("reading {}", path.display()));
+    let manifest = folder.join("Cargo.toml");
+    let shared = with_profiles(&read(&manifest)?, &read(&root.join("Cargo.toml"))?);
+    fs::write(&manifest, shared).with_context(|| format!("writing {}", manifest.display()))
+}
+
+/// A manifest, with the profiles of another one in place of its own.
+fn with_profiles(manifest: &str, other: &str) -> String {
+    let tables = |text: &str, of_profiles: bool| {
+        let mut is_profile = false;
+        let lines = text.lines().filter(|line| {
+            if line.starts_with('[') {
+                is_profile = line.starts_with("[profile.");
+            }
+            is_profile == of_profiles
+        });
+        lines.flat_map(|line| [line, "\n"]).collect::<String>()
+    };
+    tables(manifest, false) + &tables(other, true)
+}
+
 /// Writes the files of the commit into a folder, which holds nothing else.
 fn export(root: &Path, folder: &Path) -> anyhow::Result<()> {
     if folder.exists() {
@@ -122,6 +146,15 @@ fn export(root: &Path, folder: &Path) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_previous_build_gets_all_profiles_of_this_one_and_nothing_else() {
+        let previous = "[workspace]\na = 1\n[profile.release]\nb = 1\n[package]\nc = 1";
+        let ours = "[workspace]\na = 2\n[profile.release]\nb = 2\n[profile.release.package]\nd = 2\n[[bin]]\ne = 2\n";
+        let shared =
+            "[workspace]\na = 1\n[package]\nc = 1\n[profile.release]\nb = 2\n[profile.release.package]\nd = 2\n";
+        assert_eq!(with_profiles(previous, ours), shared);
+    }
 
     #[test]
     fn our_own_packages_get_another_version_and_no_others_do() {
