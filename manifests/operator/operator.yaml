@@ -16,7 +16,7 @@ metadata:
 
 ---
 # Source: ferrymq/templates/crds/backups.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -188,7 +188,7 @@ spec:
 
 ---
 # Source: ferrymq/templates/crds/messagequeues.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -2084,7 +2084,7 @@ spec:
 
 ---
 # Source: ferrymq/templates/crds/topics.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -2427,7 +2427,7 @@ spec:
 
 ---
 # Source: ferrymq/templates/crds/users.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

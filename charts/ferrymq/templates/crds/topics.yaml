@@ -1,4 +1,4 @@
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 {{- if .Values.crds.enabled }}
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -303,16 +303,16 @@ spec:
 
 ---
 # Source: ferrymq/templates/crds/backups.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 
 ---
 # Source: ferrymq/templates/crds/messagequeues.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 
 ---
 # Source: ferrymq/templates/crds/topics.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
 
 ---
 # Source: ferrymq/templates/crds/users.yaml
-# Generated from src/api by `cargo xtask fix`; do not edit.
+# Generated from src/kubernetes/api by `cargo xtask fix`; do not edit.
