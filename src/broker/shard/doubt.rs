@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use ferrymq_queue::{ConsumerKey, Handout, Holding, QueueId};
+use ferrymq_queue::{ConsumerKey, Dispatcher, Holding, QueueId};
 
 use crate::link::Claims;
 
@@ -16,11 +16,11 @@ pub(super) struct Doubt {
 
 impl Doubt {
     /// Doubts what a node holds by these hand-outs.
-    pub(super) fn new(epoch: u64, node: u64, handouts: &mut HashMap<QueueId, Handout>) -> Self {
+    pub(super) fn new(epoch: u64, node: u64, dispatchers: &mut HashMap<QueueId, Dispatcher>) -> Self {
         let mut attached = Vec::new();
-        for (queue, handout) in handouts {
-            handout.doubt(node);
-            attached.extend(handout.keys().filter(|key| key.node == node).map(|key| (*queue, key)));
+        for (queue, dispatcher) in dispatchers {
+            dispatcher.doubt(node);
+            attached.extend(dispatcher.keys().filter(|key| key.node == node).map(|key| (*queue, key)));
         }
         Self { epoch, attached }
     }
@@ -41,12 +41,12 @@ impl Doubt {
 pub(super) fn missing(
     node: u64,
     getting: &[u64],
-    handouts: &HashMap<QueueId, Handout>,
+    dispatchers: &HashMap<QueueId, Dispatcher>,
 ) -> BTreeMap<QueueId, Vec<Holding>> {
     let getting: HashSet<u64> = getting.iter().copied().collect();
     let mut missing = BTreeMap::new();
-    for (queue, handout) in handouts {
-        let doubted = handout.doubted_on(node).filter(|(_, key)| !getting.contains(&key.consumer));
+    for (queue, dispatcher) in dispatchers {
+        let doubted = dispatcher.doubted_on(node).filter(|(_, key)| !getting.contains(&key.consumer));
         let mut held: Vec<Holding> = doubted.map(|(holding, _)| holding).collect();
         if !held.is_empty() {
             held.sort_unstable();

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Effect, HandedOut, Handout, Queue, QueueId, ShardMachine, UnderWay, Wanted,
+    Consumer, ConsumerKey, Dispatched, Dispatcher, Effect, Queue, QueueId, ShardMachine, UnderWay, Wanted,
 };
 use ferrymq_replication::NodeId;
 
@@ -31,7 +31,7 @@ pub(super) const LOOKS_OF_REST: u32 = 30;
 /// What a leader knows.
 pub(super) struct Lead {
     pub(super) term: u64,
-    pub(super) handouts: HashMap<QueueId, Handout>,
+    pub(super) dispatchers: HashMap<QueueId, Dispatcher>,
     /// Nodes that have not told yet what their consumers hold; nothing is handed out before they have, or are given up.
     pub(super) awaited: BTreeSet<NodeId>,
     /// Those of them that have begun to, and how many times more they are waited for.
@@ -74,7 +74,7 @@ impl Lead {
     pub(super) fn new(term: u64, awaited: BTreeSet<NodeId>) -> Self {
         Self {
             term,
-            handouts: HashMap::new(),
+            dispatchers: HashMap::new(),
             awaited,
             telling: BTreeMap::new(),
             unheard: BTreeMap::new(),
@@ -165,20 +165,20 @@ impl Lead {
 
     /// Whether a queue is to go with its last consumer, and has none here.
     pub(super) fn is_to_go(&self, queue: QueueId, machine: &ShardMachine) -> bool {
-        machine.is_passing(queue) && self.handouts.get(&queue).is_none_or(|handout| handout.consumers() == 0)
+        machine.is_passing(queue) && self.dispatchers.get(&queue).is_none_or(|dispatcher| dispatcher.consumers() == 0)
     }
 
     /// The hand-outs of a queue, for a consumer or a get of this node.
-    pub(super) fn handout_for(&mut self, node: NodeId, queue: QueueId) -> &mut Handout {
+    pub(super) fn dispatcher_for(&mut self, node: NodeId, queue: QueueId) -> &mut Dispatcher {
         self.nodes.insert(node);
-        self.handouts.entry(queue).or_default()
+        self.dispatchers.entry(queue).or_default()
     }
 
     /// Attaches a consumer, also one that is back; gives false where another one has the queue for itself. Where it is lost, its
     /// queue has all of its time again.
     pub(super) fn attach(&mut self, queue: QueueId, consumer: Consumer, under_way: UnderWay) -> bool {
         self.deserted.remove(&queue);
-        self.handout_for(consumer.key.node, queue).attach(consumer, under_way)
+        self.dispatcher_for(consumer.key.node, queue).attach(consumer, under_way)
     }
 
     /// Follows what happened; gives the queues in which something may be handed out by it.
@@ -189,16 +189,16 @@ impl Lead {
                 Effect::Enqueued { queue, .. } => queue,
                 Effect::Removed { queue, first, count } => {
                     let messages = first..first + u64::from(count);
-                    self.let_go(queue, |handout| messages.for_each(|message| handout.removed(message)));
+                    self.let_go(queue, |dispatcher| messages.for_each(|message| dispatcher.removed(message)));
                     queue
                 }
                 Effect::Returned { queue, holding, node } => {
                     if self.looks_short.is_some()
-                        && let Some(handout) = self.handouts.get_mut(&queue)
+                        && let Some(dispatcher) = self.dispatchers.get_mut(&queue)
                     {
-                        handout.count_return(holding, node);
+                        dispatcher.count_return(holding, node);
                     }
-                    let let_go = self.let_go(queue, |handout| handout.returned(holding, node)).unwrap_or(false);
+                    let let_go = self.let_go(queue, |dispatcher| dispatcher.returned(holding, node)).unwrap_or(false);
                     // Somebody else holds it by now.
                     if !let_go {
                         continue;
@@ -211,13 +211,13 @@ impl Lead {
                         continue;
                     }
                     if let Some(stored) = machine.queue(queue) {
-                        self.let_go(queue, |handout| handout.purged(stored, upto));
+                        self.let_go(queue, |dispatcher| dispatcher.purged(stored, upto));
                     }
                     queue
                 }
                 Effect::Deleted { queue } => {
                     self.unread.remove(queue);
-                    for key in self.handouts.remove(&queue).iter().flat_map(Handout::keys) {
+                    for key in self.dispatchers.remove(&queue).iter().flat_map(Dispatcher::keys) {
                         outlet.gone(key);
                     }
                     continue;
@@ -246,10 +246,10 @@ impl Lead {
     }
 
     /// Has the hand-outs of a queue, where it has any, let go of messages. Notes where that leaves room to spare.
-    fn let_go<T>(&mut self, queue: QueueId, change: impl FnOnce(&mut Handout) -> T) -> Option<T> {
-        let handout = self.handouts.get_mut(&queue)?;
-        let outcome = change(handout);
-        if handout.has_spare_room() {
+    fn let_go<T>(&mut self, queue: QueueId, change: impl FnOnce(&mut Dispatcher) -> T) -> Option<T> {
+        let dispatcher = self.dispatchers.get_mut(&queue)?;
+        let outcome = change(dispatcher);
+        if dispatcher.has_spare_room() {
             self.roomy.insert(queue);
         }
         Some(outcome)
@@ -259,8 +259,8 @@ impl Lead {
     pub(super) fn shrink(&mut self) {
         self.bodies.shrink();
         for queue in std::mem::take(&mut self.roomy) {
-            if let Some(handout) = self.handouts.get_mut(&queue) {
-                handout.shrink();
+            if let Some(dispatcher) = self.dispatchers.get_mut(&queue) {
+                dispatcher.shrink();
             }
         }
     }
@@ -272,32 +272,32 @@ impl Lead {
         if before.is_none() || self.looks_short.is_some_and(|looks| looks > 0) {
             return Vec::new();
         }
-        self.handouts.iter_mut().filter_map(|(id, handout)| handout.wake().then_some(*id)).collect()
+        self.dispatchers.iter_mut().filter_map(|(id, dispatcher)| dispatcher.wake().then_some(*id)).collect()
     }
 
     /// A node is to tell anew what its consumers hold: what was sent to it until now may not have come.
     pub(super) fn doubt(&mut self, node: NodeId, epoch: u64) {
-        self.doubts.insert(node, Doubt::new(epoch, node, &mut self.handouts));
+        self.doubts.insert(node, Doubt::new(epoch, node, &mut self.dispatchers));
     }
 
     /// Whether all consumers of a queue are of nodes that are to tell anew, or are away: that they have left may not have
     /// come here.
     pub(super) fn doubts_consumers_of(&self, queue: QueueId, is_away: impl Fn(NodeId) -> bool) -> bool {
         let is_doubted = |key: ConsumerKey| self.doubts.contains_key(&key.node) || is_away(key.node);
-        self.handouts.get(&queue).is_some_and(|handout| handout.keys().all(is_doubted))
+        self.dispatchers.get(&queue).is_some_and(|dispatcher| dispatcher.keys().all(is_doubted))
     }
 
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
-    pub(super) fn hand_out(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
+    pub(super) fn dispatch(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
         self.unread.remove(id);
         if !self.awaited.is_empty() || self.is_paused {
             return;
         }
-        let (Some(handout), Some(queue)) = (self.handouts.get_mut(&id), machine.queue(id)) else { return };
-        let mut out: Vec<HandedOut> = Vec::new();
+        let (Some(dispatcher), Some(queue)) = (self.dispatchers.get_mut(&id), machine.queue(id)) else { return };
+        let mut out: Vec<Dispatched> = Vec::new();
         let mut unread = None;
         while let Some(Wanted { message, place }) =
-            handout.hand_out(queue, |place| self.bodies.message(machine, id, place), &mut out)
+            dispatcher.dispatch(queue, |place| self.bodies.message(machine, id, place), &mut out)
         {
             if !self.bodies.has(place.entry) {
                 unread = Some((message, place.entry));
@@ -311,7 +311,7 @@ impl Lead {
                 "a message is not in this broker's copy of its shard, and is passed over; it is handed out once another \
                  mirror leads that has it (ferrymq ctl drain this broker, and look at its disk)"
             );
-            handout.pass_over(message);
+            dispatcher.pass_over(message);
         }
         self.deliver(shard, id, out, outlet);
         if let Some((message, entry)) = unread {
@@ -320,9 +320,9 @@ impl Lead {
         }
     }
 
-    fn deliver(&self, shard: u32, id: QueueId, out: Vec<HandedOut>, outlet: &dyn Outlet) {
+    fn deliver(&self, shard: u32, id: QueueId, out: Vec<Dispatched>, outlet: &dyn Outlet) {
         let mut by_consumer: BTreeMap<ConsumerKey, Handed> = BTreeMap::new();
-        for HandedOut { to, holding, message } in out {
+        for Dispatched { to, holding, message } in out {
             by_consumer.entry(to).or_default().push((holding, message));
         }
         for (to, messages) in by_consumer {
@@ -356,17 +356,17 @@ impl Lead {
                 // In one that is nowhere there is nothing.
                 self.bodies.insert(entry, detached(bytes.unwrap_or_default()));
                 // At once: the next one may take its place in memory. Nothing else is read before all of these are.
-                self.hand_out(shard, id, machine, outlet);
+                self.dispatch(shard, id, machine, outlet);
                 // An entry may have messages of thousands of queues: each would have it read again.
                 for other in self.unread.waiting_for(entry) {
-                    self.hand_out(shard, other, machine, outlet);
+                    self.dispatch(shard, other, machine, outlet);
                 }
             }
         }
         self.reading = None;
         while self.reading.is_none() {
             let Some(next) = self.unread.next_after(id) else { return };
-            self.hand_out(shard, next, machine, outlet);
+            self.dispatch(shard, next, machine, outlet);
         }
     }
 }

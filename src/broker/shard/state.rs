@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Effects, Handout, Holding, Moment, Place, QueueId, SavedShard, ShardMachine, UnderWay,
+    Consumer, ConsumerKey, Dispatcher, Effects, Holding, Moment, Place, QueueId, SavedShard, ShardMachine, UnderWay,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
@@ -145,9 +145,9 @@ impl ShardState {
         tracing::info!(shard = self.shard, term, "a majority of a shard's mirrors answers again");
         lead.is_paused = false;
         lead.forget_looks();
-        let queues: Vec<QueueId> = lead.handouts.keys().copied().collect();
+        let queues: Vec<QueueId> = lead.dispatchers.keys().copied().collect();
         for queue in queues {
-            self.hand_out(queue);
+            self.dispatch(queue);
         }
     }
 
@@ -174,7 +174,7 @@ impl ShardState {
         if !attached && lead.doubts_consumers_of(id, is_away) {
             return None;
         }
-        self.hand_out(id);
+        self.dispatch(id);
         Some(attached)
     }
 
@@ -187,8 +187,8 @@ impl ShardState {
     pub(crate) fn detach(&mut self, key: ConsumerKey, queue: u64) {
         let Some(lead) = self.lead.as_mut() else { return };
         let Some(id) = QueueId::new(queue) else { return };
-        let Some(handout) = lead.handouts.get_mut(&id) else { return };
-        if handout.detach(key) {
+        let Some(dispatcher) = lead.dispatchers.get_mut(&id) else { return };
+        if dispatcher.detach(key) {
             lead.leave(self.shard, id, &self.machine, &*self.outlet);
         }
     }
@@ -216,7 +216,7 @@ impl ShardState {
         lead.missed.look();
         lead.desert_left(self.shard, &self.machine, &*self.outlet);
         let is_deserted = |id: &QueueId| {
-            !lead.is_closing(*id) && lead.handouts.get(id).is_none_or(|handout| handout.consumers() == 0)
+            !lead.is_closing(*id) && lead.dispatchers.get(id).is_none_or(|dispatcher| dispatcher.consumers() == 0)
         };
         let deserted: BTreeSet<QueueId> = self.machine.all_passing().filter(is_deserted).collect();
         for id in deserted.intersection(&std::mem::take(&mut lead.deserted)) {
@@ -229,13 +229,13 @@ impl ShardState {
     /// this replica does not lead, has paused, or does not know yet who consumes.
     pub(crate) fn close(&mut self, queue: QueueId, only: Only) -> Option<Closing> {
         let lead = self.lead.as_mut().filter(|lead| !lead.is_paused)?;
-        let handout = lead.handouts.get(&queue);
-        let messages = self.machine.queue(queue).map_or(0, |stored| match handout {
-            Some(handout) => handout.ready(stored),
+        let dispatcher = lead.dispatchers.get(&queue);
+        let messages = self.machine.queue(queue).map_or(0, |stored| match dispatcher {
+            Some(dispatcher) => dispatcher.ready(stored),
             None => stored.len(),
         });
         if only.if_unused {
-            if handout.is_some_and(|handout| handout.consumers() > 0) {
+            if dispatcher.is_some_and(|dispatcher| dispatcher.consumers() > 0) {
                 return Some(Closing::InUse);
             }
             if lead.may_have_untold_consumer(queue) {
@@ -258,11 +258,11 @@ impl ShardState {
     }
 
     pub(crate) fn grant(&mut self, key: ConsumerKey, queue: u64, deliveries: u32) {
-        self.give_room(queue, |handout| handout.grant(key, deliveries));
+        self.give_room(queue, |dispatcher| dispatcher.grant(key, deliveries));
     }
 
     pub(crate) fn limit(&mut self, key: ConsumerKey, queue: u64, prefetch: Option<u16>) {
-        self.give_room(queue, |handout| handout.limit(key, prefetch));
+        self.give_room(queue, |dispatcher| dispatcher.limit(key, prefetch));
     }
 
     /// Lets go of the room for what was held once, where this replica leads, and of large entries that nobody uses. Once a second.
@@ -278,16 +278,16 @@ impl ShardState {
     pub(crate) fn pace(&mut self, is_short: bool) {
         let Some(lead) = self.lead.as_mut() else { return };
         for queue in lead.pace(is_short) {
-            self.hand_out(queue);
+            self.dispatch(queue);
         }
     }
 
-    fn give_room(&mut self, queue: u64, give: impl FnOnce(&mut Handout)) {
+    fn give_room(&mut self, queue: u64, give: impl FnOnce(&mut Dispatcher)) {
         let Some(lead) = self.lead.as_mut() else { return };
         let Some(id) = QueueId::new(queue) else { return };
-        if let Some(handout) = lead.handouts.get_mut(&id) {
-            give(handout);
-            self.hand_out(id);
+        if let Some(dispatcher) = lead.dispatchers.get_mut(&id) {
+            give(dispatcher);
+            self.dispatch(id);
         }
     }
 
@@ -301,9 +301,9 @@ impl ShardState {
             return None;
         }
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Taken::Nothing) };
-        let handout = lead.handout_for(key.node, id);
-        let taken = handout.taken(key).filter(|_| again).or_else(|| handout.take(queue, key));
-        let remaining = handout.ready(queue);
+        let dispatcher = lead.dispatcher_for(key.node, id);
+        let taken = dispatcher.taken(key).filter(|_| again).or_else(|| dispatcher.take(queue, key));
+        let remaining = dispatcher.ready(queue);
         tracing::trace!(shard = self.shard, ?key, again, ?taken, "a get takes");
         let Some((holding, place)) = taken.and_then(|holding| Some((holding, queue.place(holding.message)?))) else {
             return Some(Taken::Nothing);
@@ -320,8 +320,8 @@ impl ShardState {
     pub(crate) fn given_up(&mut self, get: ConsumerKey, queue: u64) -> Option<Lost> {
         let lead = self.lead.as_mut()?;
         let queue = QueueId::new(queue)?;
-        let handout = lead.handouts.get_mut(&queue)?;
-        let taken = handout.taken(get).filter(|taken| handout.holder_gone(*taken))?;
+        let dispatcher = lead.dispatchers.get_mut(&queue)?;
+        let taken = dispatcher.taken(get).filter(|taken| dispatcher.holder_gone(*taken))?;
         Some(Lost { node: get.node, term: lead.term, held: vec![(queue, vec![taken])] })
     }
 
@@ -338,7 +338,7 @@ impl ShardState {
     pub(crate) fn purge(&self, queue: u64, numbers: Option<(u64, u64)>) -> Option<Purge> {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Purge::default()) };
-        let ready = lead.handouts.get(&id).map_or(queue.len(), |handout| handout.ready(queue));
+        let ready = lead.dispatchers.get(&id).map_or(queue.len(), |dispatcher| dispatcher.ready(queue));
         if ready > 0 && lead.may_have_untold_holder(id) {
             return None;
         }
@@ -356,8 +356,8 @@ impl ShardState {
             *purge = Purge::default();
             return Some(Vec::new());
         };
-        let handout = lead.handouts.entry(queue).or_default();
-        let (ready, next) = handout.purge(stored, purge.next, purge.last, PURGED_AT_A_TIME);
+        let dispatcher = lead.dispatchers.entry(queue).or_default();
+        let (ready, next) = dispatcher.purge(stored, purge.next, purge.last, PURGED_AT_A_TIME);
         purge.next = next;
         Some(ready)
     }
@@ -372,11 +372,11 @@ impl ShardState {
         }
         let count = |queue: &u64| {
             let Some((id, queue)) = find(&self.machine, *queue) else { return QueueCounts::default() };
-            let handout = lead.handouts.get(&id);
+            let dispatcher = lead.dispatchers.get(&id);
             QueueCounts {
-                ready: handout.map_or(queue.len(), |handout| handout.ready(queue)),
+                ready: dispatcher.map_or(queue.len(), |dispatcher| dispatcher.ready(queue)),
                 messages: queue.len(),
-                consumers: u32::try_from(handout.map_or(0, Handout::consumers)).unwrap_or(u32::MAX),
+                consumers: u32::try_from(dispatcher.map_or(0, Dispatcher::consumers)).unwrap_or(u32::MAX),
             }
         };
         Some(queues.iter().map(count).collect())
@@ -392,7 +392,7 @@ impl ShardState {
                 totals.log_bytes += queue.bytes();
                 continue;
             }
-            let ready = lead.handouts.get(&id).map_or(queue.len(), |handout| handout.ready(queue));
+            let ready = lead.dispatchers.get(&id).map_or(queue.len(), |dispatcher| dispatcher.ready(queue));
             totals.queues += 1;
             totals.ready += ready;
             totals.unacknowledged += queue.len().saturating_sub(ready);
@@ -410,10 +410,10 @@ impl ShardState {
         let Some(lead) = self.lead.as_mut() else { return (Vec::new(), true) };
         let mut lost = Lost { node, term: lead.term, held: Vec::new() };
         let mut left = LOST_AT_A_TIME;
-        for (id, handout) in &mut lead.handouts {
-            let consumers = handout.consumers();
-            let messages = handout.node_gone(node, left);
-            if handout.consumers() < consumers {
+        for (id, dispatcher) in &mut lead.dispatchers {
+            let consumers = dispatcher.consumers();
+            let messages = dispatcher.node_gone(node, left);
+            if dispatcher.consumers() < consumers {
                 lead.missed.consumer(node, *id);
             }
             left -= messages.len();
@@ -433,35 +433,35 @@ impl ShardState {
         }
         lead.doubts.remove(&node);
         lead.nodes.remove(&node);
-        let mut all = self.hand_out_all();
+        let mut all = self.dispatch_all();
         all.push(lost);
         (all, true)
     }
 
     /// Hands out what is ready in all queues, once all nodes have told what their consumers hold. Gives what none of them has
     /// of what an earlier leader handed out.
-    fn hand_out_all(&mut self) -> Vec<Lost> {
+    fn dispatch_all(&mut self) -> Vec<Lost> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return Vec::new() };
         lead.desert_left(self.shard, &self.machine, &*self.outlet);
         let mut lost = Vec::new();
         if !std::mem::replace(&mut lead.has_begun, true) {
             let held = self.machine.queues().filter_map(|(id, queue)| {
-                if queue.passed() == 0 && !lead.handouts.contains_key(&id) {
+                if queue.passed() == 0 && !lead.dispatchers.contains_key(&id) {
                     return None;
                 }
-                let orphans = lead.handouts.entry(id).or_default().orphans(queue, ORPHANS);
+                let orphans = lead.dispatchers.entry(id).or_default().orphans(queue, ORPHANS);
                 (!orphans.is_empty()).then_some((id, orphans))
             });
             lost.push(Lost { node: 0, term: lead.term, held: held.collect() });
         }
-        let queues: Vec<QueueId> = lead.handouts.keys().copied().collect();
-        queues.into_iter().for_each(|queue| self.hand_out(queue));
+        let queues: Vec<QueueId> = lead.dispatchers.keys().copied().collect();
+        queues.into_iter().for_each(|queue| self.dispatch(queue));
         lost
     }
 
-    fn hand_out(&mut self, id: QueueId) {
+    fn dispatch(&mut self, id: QueueId) {
         if let Some(lead) = &mut self.lead {
-            lead.hand_out(self.shard, id, &self.machine, &*self.outlet);
+            lead.dispatch(self.shard, id, &self.machine, &*self.outlet);
         }
     }
 
@@ -490,7 +490,7 @@ impl Machine for ShardState {
                 lead.bodies.insert(at.index, command);
             }
             for queue in lead.follow(&effects.happened, &self.machine, &*self.outlet) {
-                lead.hand_out(self.shard, queue, &self.machine, &*self.outlet);
+                lead.dispatch(self.shard, queue, &self.machine, &*self.outlet);
             }
         }
         *freed = effects.freed;

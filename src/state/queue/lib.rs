@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   on every replica                     on the leader only
-//!   ShardMachine::apply ── effects ────> Handout: who gets which message now
+//!   ShardMachine::apply ── effects ────> Dispatcher: who gets which message now
 //!     └ Queue: what is stored              (never replicated: see its docs)
 //! ```
 //!
@@ -20,9 +20,9 @@
 //! | `entries.rs`, `opened.rs` | which entries of the log are needed; [`OpenedEntry`]: the messages in one |
 //! | `numbers.rs` | [`Numbers`] of messages, as ranges |
 //! | `progress.rs` | each node's requests are taken once, and in order |
-//! | `handout.rs`, `holdings.rs` | [`Handout`]: which message is handed out next, and who holds what |
-//! | `handout/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
-//! | `handout/returned.rs` | which messages are ready again |
+//! | `dispatcher.rs`, `holdings.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
+//! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
+//! | `dispatcher/returned.rs` | which messages are ready again |
 //! | `window.rs` | [`Window`]: what may be under way to a consumer; [`UnderWay`]: what is |
 //! | `message.rs` | messages as bytes |
 //! | `routing.rs` | [`Exchange`]: from routing keys to queues |
@@ -30,11 +30,11 @@
 //! Invariant: the same commands in the same order give the same state on every replica and in every version.
 
 mod command;
+mod dispatcher;
 mod entries;
 #[cfg(test)]
 mod fixture;
 mod gone;
-mod handout;
 mod holdings;
 mod message;
 mod numbers;
@@ -53,7 +53,7 @@ mod window;
 pub use command::{
     Command, CommandWriter, DeleteIf, Outcome, Request, decode_outcomes, encode_request, only_published,
 };
-pub use handout::{Consumer, HandedOut, Handout, Wanted};
+pub use dispatcher::{Consumer, Dispatched, Dispatcher, Wanted};
 pub use holdings::{ConsumerKey, Holding};
 pub use message::{decode as decode_message, encode as encode_message};
 pub use numbers::Numbers;

@@ -227,7 +227,7 @@ mod tests {
     use ferrymq_wire::Reader;
 
     use super::*;
-    use crate::{ConsumerKey, Handout, fixture::Losing, saved};
+    use crate::{ConsumerKey, Dispatcher, fixture::Losing, saved};
 
     #[test]
     fn returns_leave_the_memory_and_no_message_is_handed_out_unmarked_where_they_are_lost() {
@@ -239,7 +239,7 @@ mod tests {
             assert!(queue.count_return(number, 0));
         }
         assert_eq!((queue.returns(100_000), pages.is_broken()), (1, false));
-        assert_eq!(Handout::default().take(&queue, ConsumerKey { node: 1, consumer: 1 }), None);
+        assert_eq!(Dispatcher::default().take(&queue, ConsumerKey { node: 1, consumer: 1 }), None);
         assert!(pages.is_broken(), "the first returns were asked of the store");
     }
 
@@ -259,7 +259,7 @@ mod tests {
             let mut out = Vec::new();
             saved::in_pieces(&mut out, |pieces| queue.save(pieces));
             let restored = Queue::restore(&mut Reader::new(out.into()), saved::FORMAT, None).unwrap();
-            let orphans = |queue: &Queue| Handout::default().orphans(queue, 100);
+            let orphans = |queue: &Queue| Dispatcher::default().orphans(queue, 100);
             assert_eq!(orphans(&restored), orphans(&queue), "{settled:06b}");
         }
     }

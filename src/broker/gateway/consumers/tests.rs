@@ -3,7 +3,7 @@ use std::iter::once;
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
-    CommandWriter, Consumer, ConsumerKey, Effects, Handout, Moment, Request, ShardMachine, encode_message,
+    CommandWriter, Consumer, ConsumerKey, Dispatcher, Effects, Moment, Request, ShardMachine, encode_message,
     encode_request,
 };
 
@@ -279,13 +279,13 @@ fn a_big_message_comes_also_behind_small_ones_of_its_entry() {
     shard.apply(Moment { entry: 1, term: 1, time: 1 }, entry.clone(), &mut Effects::default());
     let (stored, opened) = (shard.queue(queue).unwrap(), shard.open(1, entry));
 
-    let (mut handout, key) = (Handout::default(), ConsumerKey { node: 1, consumer });
+    let (mut dispatcher, key) = (Dispatcher::default(), ConsumerKey { node: 1, consumer });
     let attached = Consumer { key, prefetch: None, window: WINDOW, priority: 0, exclusive: false };
-    assert!(handout.attach(attached, UnderWay::default()));
+    assert!(dispatcher.attach(attached, UnderWay::default()));
     let mut came = 0;
     while came < 6 {
         let mut handed = Vec::new();
-        handout.hand_out(stored, |place| opened.message(queue, place.ordinal).cloned(), &mut handed);
+        dispatcher.dispatch(stored, |place| opened.message(queue, place.ordinal).cloned(), &mut handed);
         assert!(!handed.is_empty(), "it is silent after {came}");
         came += handed.len();
         let messages = handed.into_iter().map(|handed| (handed.holding, handed.message));
@@ -293,7 +293,7 @@ fn a_big_message_comes_also_behind_small_ones_of_its_entry() {
         consumers.deliver(1, 1, consumer, queue, messages.collect());
         // The client takes all at once.
         if let Some((_, _, granted)) = consumers.passed_on(consumer, count) {
-            handout.grant(key, granted);
+            dispatcher.grant(key, granted);
         }
     }
 }

@@ -43,7 +43,7 @@ impl ShardState {
         if !awaited.is_empty() {
             return None;
         }
-        Some(self.hand_out_all())
+        Some(self.dispatch_all())
     }
 
     /// A node is to tell anew what its consumers hold, in this epoch.
@@ -65,9 +65,9 @@ impl ShardState {
         }
         for (queue, held) in in_order(held) {
             let Some((id, queue)) = find(&self.machine, queue) else { continue };
-            let handout = lead.handout_for(node, id);
+            let dispatcher = lead.dispatcher_for(node, id);
             for (consumer, claimed) in held {
-                handout.claim(queue, ConsumerKey { node, consumer }, claimed.holding, claimed.given_back);
+                dispatcher.claim(queue, ConsumerKey { node, consumer }, claimed.holding, claimed.given_back);
             }
         }
     }
@@ -82,7 +82,7 @@ impl ShardState {
         let attaching: HashSet<u64> = claims.attaching.iter().copied().collect();
         // First, as one of these may have had a queue for itself that another one has now.
         for (queue, key) in doubt.into_iter().flat_map(|doubt| doubt.gone(&claims)) {
-            let was_attached = lead.handouts.get_mut(&queue).is_some_and(|handout| handout.detach(key));
+            let was_attached = lead.dispatchers.get_mut(&queue).is_some_and(|dispatcher| dispatcher.detach(key));
             // One that has not heard that it was attached asks again: its queue has as much time as for one that is cut off.
             if was_attached && !attaching.contains(&key.consumer) {
                 lead.left.insert(queue);
@@ -102,15 +102,15 @@ impl ShardState {
         lead.unheard.remove(&node);
         lead.missed.told(node);
         lead.holders.told(node);
-        let missing = if is_settled { missing(node, &claims.getting, &lead.handouts) } else { BTreeMap::new() };
+        let missing = if is_settled { missing(node, &claims.getting, &lead.dispatchers) } else { BTreeMap::new() };
         let mut lost = Lost { node, term, held: Vec::new() };
         for (queue, mut held) in missing {
-            if let Some(handout) = lead.handouts.get_mut(&queue) {
-                held.retain(|holding| handout.holder_gone(*holding));
+            if let Some(dispatcher) = lead.dispatchers.get_mut(&queue) {
+                held.retain(|holding| dispatcher.holder_gone(*holding));
                 lost.held.push((queue, held));
             }
         }
-        let mut all = self.hand_out_all();
+        let mut all = self.dispatch_all();
         all.push(lost);
         all
     }

@@ -1,6 +1,6 @@
 //! What a leader says of a queue that is to go with its last consumer, and is declared again.
 
-use ferrymq_queue::{Handout, QueueId};
+use ferrymq_queue::{Dispatcher, QueueId};
 use ferrymq_replication::NodeId;
 
 use super::ShardState;
@@ -23,7 +23,7 @@ impl ShardState {
         if lead.is_closing(queue) {
             return None;
         }
-        let is_used = lead.handouts.get(&queue).is_some_and(|handout| is_consumed(handout, &reaches));
+        let is_used = lead.dispatchers.get(&queue).is_some_and(|dispatcher| is_consumed(dispatcher, &reaches));
         if is_used || !self.machine.is_passing(queue) {
             return Some(Renewal::Needless);
         }
@@ -40,8 +40,8 @@ impl ShardState {
 
     /// Whether a queue has a consumer within reach.
     pub(crate) fn has_consumer(&self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> bool {
-        let handout = self.lead.as_ref().and_then(|lead| lead.handouts.get(&queue));
-        handout.is_some_and(|handout| is_consumed(handout, &reaches))
+        let dispatcher = self.lead.as_ref().and_then(|lead| lead.dispatchers.get(&queue));
+        dispatcher.is_some_and(|dispatcher| is_consumed(dispatcher, &reaches))
     }
 
     /// Whether a queue has a consumer within reach and is noted to go with its last one, and no renewal is about to undo that.
@@ -53,8 +53,8 @@ impl ShardState {
     /// Queues that have a consumer within reach, and are not noted to go with their last one.
     pub(crate) fn consumed_and_staying(&self, reaches: impl Fn(NodeId) -> bool) -> Vec<QueueId> {
         let Some(lead) = &self.lead else { return Vec::new() };
-        let staying = lead.handouts.iter().filter(|(queue, _)| !self.machine.is_passing(**queue));
-        let consumed = staying.filter(|(_, handout)| is_consumed(handout, &reaches));
+        let staying = lead.dispatchers.iter().filter(|(queue, _)| !self.machine.is_passing(**queue));
+        let consumed = staying.filter(|(_, dispatcher)| is_consumed(dispatcher, &reaches));
         let mut queues: Vec<QueueId> = consumed.map(|(queue, _)| *queue).collect();
         // A simulation is to take the same course each time.
         queues.sort_unstable();
@@ -62,6 +62,6 @@ impl ShardState {
     }
 }
 
-fn is_consumed(handout: &Handout, reaches: &impl Fn(NodeId) -> bool) -> bool {
-    handout.keys().any(|key| reaches(key.node))
+fn is_consumed(dispatcher: &Dispatcher, reaches: &impl Fn(NodeId) -> bool) -> bool {
+    dispatcher.keys().any(|key| reaches(key.node))
 }

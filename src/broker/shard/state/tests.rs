@@ -574,7 +574,7 @@ fn a_leader_looks_for_spare_room_only_where_much_was_settled() {
     apply(&mut state, 2, |commands| commands.accept(QUEUE, &[1]));
     assert!(state.lead.as_ref().unwrap().roomy.is_empty());
     apply(&mut state, 3, |commands| commands.accept(QUEUE, &(2..60).collect::<Vec<u64>>()));
-    assert!(state.lead.as_ref().unwrap().handouts[&QUEUE].has_spare_room());
+    assert!(state.lead.as_ref().unwrap().dispatchers[&QUEUE].has_spare_room());
     state.shrink();
-    assert!(state.lead.is_some_and(|lead| lead.roomy.is_empty() && !lead.handouts[&QUEUE].has_spare_room()));
+    assert!(state.lead.is_some_and(|lead| lead.roomy.is_empty() && !lead.dispatchers[&QUEUE].has_spare_room()));
 }

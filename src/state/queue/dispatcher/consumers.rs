@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::Handout;
+use super::Dispatcher;
 use crate::{ConsumerKey, Holding, UnderWay, Window};
 
 /// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
@@ -54,7 +54,7 @@ impl Attached {
     }
 }
 
-impl Handout {
+impl Dispatcher {
     /// Attaches a consumer, or changes one that is attached. So much is under way to it already.
     ///
     /// # Errors
@@ -112,7 +112,7 @@ impl Handout {
         self.change(key, |found| found.consumer.prefetch = prefetch);
     }
 
-    /// Counts a return against who holds the message, before [`Handout::returned`]. A consumer that gives back all it gets
+    /// Counts a return against who holds the message, before [`Dispatcher::returned`]. A consumer that gives back all it gets
     /// comes to rest by that, until any message of the queue is settled or it is woken. The message is ready for others as ever.
     pub fn count_return(&mut self, holding: Holding, node: u64) {
         let Some(key) = self.who_returns(holding, node) else { return };

@@ -2,7 +2,7 @@
 //! when the leader changes, the nodes tell the new one what their consumers hold.
 //!
 //! A message is handed out when it is sent: what a consumer was given is what is under way to it, or is with it. However
-//! that ends (settled, returned, purged), it ends in `Handout::let_go`.
+//! that ends (settled, returned, purged), it ends in `Dispatcher::let_go`.
 
 mod consumers;
 mod returned;
@@ -23,7 +23,7 @@ const NOBODY: ConsumerKey = ConsumerKey { node: 0, consumer: 0 };
 
 /// A message that goes to a consumer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HandedOut {
+pub struct Dispatched {
     /// Who gets it.
     pub to: ConsumerKey,
     /// What it gets.
@@ -43,7 +43,7 @@ pub struct Wanted {
 
 /// The hand-outs of one queue.
 #[derive(Debug, Default)]
-pub struct Handout {
+pub struct Dispatcher {
     /// Messages before this one are held, or were returned, or are gone or going.
     cursor: u64,
     /// Messages before the cursor that are ready again.
@@ -64,7 +64,7 @@ pub struct Handout {
     turn: u64,
 }
 
-impl Handout {
+impl Dispatcher {
     /// A consumer says that it holds a message, or that it has given it back and does not know whether it is back. Leaves
     /// alone what another one holds.
     pub fn claim(&mut self, queue: &Queue, key: ConsumerKey, holding: Holding, given_back: bool) {
@@ -81,11 +81,11 @@ impl Handout {
     }
 
     /// Hands out what is ready to whoever has room, in order. Ends at a message that is not at hand, and gives that one.
-    pub fn hand_out(
+    pub fn dispatch(
         &mut self,
         queue: &Queue,
         mut at_hand: impl FnMut(Place) -> Option<Bytes>,
-        out: &mut Vec<HandedOut>,
+        out: &mut Vec<Dispatched>,
     ) -> Option<Wanted> {
         // Else what nobody can take would go from one who rests to the next, until those that work rest as well.
         if std::mem::take(&mut self.has_moved) {
@@ -102,7 +102,7 @@ impl Handout {
                 found.turn = turn;
             });
             self.hold(holding, to);
-            out.push(HandedOut { to, holding, message });
+            out.push(Dispatched { to, holding, message });
         }
         None
     }
