@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ferrymq_queue::QueueId;
 use ferrymq_replication::NodeId;
 
-use super::lead::LOOKS_PUT_OFF;
+use super::leader_state::LOOKS_PUT_OFF;
 
 /// By queue and node, whether that was so when it was looked last. No queue stands for all: the node never told this leader.
 #[derive(Default)]

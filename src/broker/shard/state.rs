@@ -17,7 +17,7 @@ use ferrymq_queue::{
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
 pub(crate) use self::renewal::Renewal;
-use super::{lead::Lead, logs::Logs};
+use super::{leader_state::LeaderState, logs::Logs};
 use crate::{
     link::{Attachment, GetReply, QueueCounts},
     node::{OUTGROWN, Only, QueueTotals},
@@ -100,7 +100,7 @@ pub(crate) enum Taken {
 pub(crate) struct ShardState {
     shard: u32,
     machine: ShardMachine,
-    lead: Option<Lead>,
+    lead: Option<LeaderState>,
     logs: Logs,
     outlet: Arc<dyn Outlet>,
 }
@@ -124,7 +124,7 @@ impl ShardState {
 
     /// This replica leads from now on; these nodes are to say first what they hold.
     pub(crate) fn lead(&mut self, term: u64, awaited: BTreeSet<NodeId>) {
-        self.lead = Some(Lead::new(term, awaited));
+        self.lead = Some(LeaderState::new(term, awaited));
     }
 
     /// This replica leads no more.

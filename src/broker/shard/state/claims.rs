@@ -9,7 +9,7 @@ use ferrymq_replication::NodeId;
 use super::{Lost, ShardState, consumer_of, find};
 use crate::{
     link::{Claimed, Claims, HeldBy},
-    shard::{doubt::missing, lead::Lead},
+    shard::{doubt::missing, leader_state::LeaderState},
 };
 
 /// How many times [`ShardState::stop_waiting`] spares a node that has begun to tell, after it was heard last.
@@ -30,7 +30,7 @@ impl ShardState {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && !lead.awaited.is_empty()) else {
             return Some(Vec::new());
         };
-        let Lead { awaited, telling, unheard, .. } = lead;
+        let LeaderState { awaited, telling, unheard, .. } = lead;
         awaited.retain(|node| {
             let waits = telling.remove(node).unwrap_or(0);
             if waits == 0 {

@@ -1,7 +1,7 @@
 //! A consumer at node 2, with a prefetch of two, gives back what it gets.
 
 use super::*;
-use crate::shard::lead::LOOKS_OF_REST;
+use crate::shard::leader_state::LOOKS_OF_REST;
 
 /// What it gets before it rests: its prefetch and 16 more.
 const BEFORE_REST: usize = 18;

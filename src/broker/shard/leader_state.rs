@@ -29,7 +29,7 @@ pub(super) const LOOKS_PUT_OFF: u32 = 6;
 pub(super) const LOOKS_OF_REST: u32 = 30;
 
 /// What a leader knows.
-pub(super) struct Lead {
+pub(super) struct LeaderState {
     pub(super) term: u64,
     pub(super) dispatchers: HashMap<QueueId, Dispatcher>,
     /// Nodes that have not told yet what their consumers hold; nothing is handed out before they have, or are given up.
@@ -70,7 +70,7 @@ pub(super) struct Lead {
     pub(super) roomy: BTreeSet<QueueId>,
 }
 
-impl Lead {
+impl LeaderState {
     pub(super) fn new(term: u64, awaited: BTreeSet<NodeId>) -> Self {
         Self {
             term,
