@@ -14,8 +14,8 @@ use ferrymq_replication::NodeId;
 
 use super::{
     Handed, Outlet,
-    bodies::{Bodies, detached},
     doubt::Doubt,
+    entry_cache::{EntryCache, detached},
     missed::{Holders, Missed},
     unread::Unread,
 };
@@ -53,7 +53,7 @@ pub(super) struct LeaderState {
     looks_short: Option<u32>,
     /// Nodes whose consumers are attached, or hold something.
     pub(super) nodes: BTreeSet<NodeId>,
-    pub(super) bodies: Bodies,
+    pub(super) bodies: EntryCache,
     /// Nodes that were asked to tell anew what their consumers hold.
     pub(super) doubts: BTreeMap<NodeId, Doubt>,
     /// Queues whose next message is to be read first.
@@ -85,7 +85,7 @@ impl LeaderState {
             is_paused: false,
             looks_short: None,
             nodes: BTreeSet::new(),
-            bodies: Bodies::default(),
+            bodies: EntryCache::default(),
             doubts: BTreeMap::new(),
             unread: Unread::default(),
             reading: None,

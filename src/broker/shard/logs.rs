@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     Replica, ShardState,
-    bodies::{Bodies, detached},
+    entry_cache::{EntryCache, detached},
     in_turn::read_in_turn,
 };
 
@@ -95,7 +95,7 @@ pub(super) struct Logs {
     /// Those of them that the shard has not made yet. No effect tells that such a one is deleted.
     unmade: BTreeSet<QueueId>,
     /// The entries that came last to such logs.
-    recent: Bodies,
+    recent: EntryCache,
 }
 
 /// The end of a log that is read.
@@ -153,7 +153,7 @@ impl Logs {
             machine.queue(*queue).is_none()
         });
         if self.tails.is_empty() {
-            self.recent = Bodies::default();
+            self.recent = EntryCache::default();
         }
     }
 

@@ -5,7 +5,7 @@
 //! | `state.rs` | [`ShardState`]: the replicated machine, and the hand-outs while this replica leads |
 //! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
 //! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
-//! | `leader_state.rs`, `bodies.rs` | what a leader knows and does not replicate; entries of the log in memory |
+//! | `leader_state.rs`, `entry_cache.rs` | what a leader knows and does not replicate; entries of the log in memory |
 //! | `unread.rs` | queues that wait for an entry to be read |
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
 //! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
@@ -14,8 +14,8 @@
 //! | `intake.rs` | [`Intake`]: requests of all nodes, put together into entries |
 //! | `replica.rs` | [`Replica`]: group, state and intake, and what follows a change of leader |
 
-mod bodies;
 mod doubt;
+mod entry_cache;
 mod in_turn;
 mod intake;
 mod leader_state;

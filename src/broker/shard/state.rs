@@ -486,7 +486,7 @@ impl Machine for ShardState {
             lead.bodies.forget(&effects.freed);
             if self.machine.needs(at.index) {
                 // What an earlier leader wrote may have come over a link.
-                let command = if at.term == lead.term { command } else { super::bodies::detached(command) };
+                let command = if at.term == lead.term { command } else { super::entry_cache::detached(command) };
                 lead.bodies.insert(at.index, command);
             }
             for queue in lead.follow(&effects.happened, &self.machine, &*self.outlet) {

@@ -1,7 +1,7 @@
 //! Queues that are behind: their messages are read from the log first.
 
 use super::*;
-use crate::shard::bodies::TURNS_UNUSED;
+use crate::shard::entry_cache::TURNS_UNUSED;
 
 #[test]
 fn a_message_that_is_not_read_yet_is_nobodys() {

@@ -11,7 +11,7 @@ const BUDGET: usize = 2 << 20;
 const MOST_ENTRIES: usize = BUDGET / 256;
 /// From so many bytes on an entry is not copied: no more than two such are kept.
 const LARGE: usize = BUDGET / 2;
-/// Turns of [`Bodies::shrink`], a second apart, for which an entry beyond the budget stays unused. Whoever is slower than that has
+/// Turns of [`EntryCache::shrink`], a second apart, for which an entry beyond the budget stays unused. Whoever is slower than that has
 /// it read again, and no more often.
 pub(super) const TURNS_UNUSED: u32 = 10;
 
@@ -23,7 +23,7 @@ pub(super) fn detached(entry: Bytes) -> Bytes {
 
 /// Entries of the log, by index. The one that came first goes first.
 #[derive(Debug, Default)]
-pub(super) struct Bodies {
+pub(super) struct EntryCache {
     entries: HashMap<u64, Body>,
     order: VecDeque<u64>,
     bytes: usize,
@@ -43,7 +43,7 @@ enum State {
     Opened(OpenedEntry),
 }
 
-impl Bodies {
+impl EntryCache {
     /// Takes an entry; one that is here already counts as having come now.
     pub(super) fn insert(&mut self, entry: u64, bytes: Bytes) {
         self.forget(&[entry]);
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_comes_again_counts_with_the_size_that_it_has_now() {
-        let mut bodies = Bodies::default();
+        let mut bodies = EntryCache::default();
         bodies.insert(1, Bytes::new());
         bodies.insert(2, Bytes::from_static(b"other"));
         bodies.insert(1, Bytes::from(vec![0; BUDGET]));
@@ -114,14 +114,14 @@ mod tests {
 
     #[test]
     fn only_so_many_entries_are_kept_however_small_they_are() {
-        let mut bodies = Bodies::default();
+        let mut bodies = EntryCache::default();
         (0..=MOST_ENTRIES as u64).for_each(|entry| bodies.insert(entry, Bytes::from_static(b"m")));
         assert_eq!((bodies.bytes, bodies.has(0), bodies.has(1)), (MOST_ENTRIES, false, true));
     }
 
     #[test]
     fn what_is_within_the_budget_stays_though_nobody_uses_it() {
-        let mut bodies = Bodies::default();
+        let mut bodies = EntryCache::default();
         bodies.insert(1, Bytes::from(vec![0; BUDGET]));
         (0..=TURNS_UNUSED).for_each(|_| bodies.shrink());
         assert!(bodies.has(1));
