@@ -4,7 +4,7 @@
 //!   front end ──> session.rs ──> catalogue/ (where does it go?)
 //!                     │
 //!                     ▼
-//!                 gateway/outbox.rs ── one ordered way to each shard ──> shard/intake.rs (on the leader)
+//!                 gateway/outbox.rs ── one ordered way to each shard ──> shard/batcher.rs (on the leader)
 //!                                                                            │ entries
 //!   front end <── gateway/consumers.rs <── link/ <── shard/state.rs <── replication (on every mirror)
 //! ```

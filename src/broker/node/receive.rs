@@ -76,7 +76,7 @@ impl Receive for Inner {
             Ok(Tell::Submit { shard, request }) => {
                 if let Some(replica) = self.replica(shard).filter(|replica| replica.group.leadership().borrow().leading)
                 {
-                    replica.intake.push(request);
+                    replica.batcher.push(request);
                 }
             }
             Ok(Tell::Deliver { shard, term, to, queue, messages }) => {

@@ -550,7 +550,7 @@ impl Submit for Inner {
         let Some(leader): Option<NodeId> = self.leaders.of(shard) else { return };
         if leader == self.id() {
             if let Some(replica) = self.replica(shard) {
-                replica.intake.push(request);
+                replica.batcher.push(request);
             }
         } else if let Some(peer) = self.links.peer(leader) {
             peer.tell(Tell::Submit { shard, request }.encode());

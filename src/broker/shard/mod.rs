@@ -11,13 +11,13 @@
 //! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
 //! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
 //! | `in_turn.rs` | reads of the journal for whoever waits only so long |
-//! | `intake.rs` | [`Intake`]: requests of all nodes, put together into entries |
-//! | `replica.rs` | [`Replica`]: group, state and intake, and what follows a change of leader |
+//! | `batcher.rs` | [`Batcher`]: requests of all nodes, put together into entries |
+//! | `replica.rs` | [`Replica`]: group, state and batcher, and what follows a change of leader |
 
+mod batcher;
 mod doubt;
 mod entry_cache;
 mod in_turn;
-mod intake;
 mod leader_state;
 mod logs;
 mod missed;
@@ -25,7 +25,7 @@ mod replica;
 mod state;
 mod unread;
 
-pub(crate) use intake::{Answers, Intake};
+pub(crate) use batcher::{Answers, Batcher};
 pub(crate) use logs::{LogBatch, LogRead};
 pub(crate) use replica::{OnLeader, Replica};
 pub(crate) use state::{Closing, Handed, Lost, Outlet, Renewal, ShardState, Taken};

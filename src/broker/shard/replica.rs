@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Intake, ShardState, in_turn::read_in_turn, intake::Answers};
+use super::{Batcher, ShardState, batcher::Answers, in_turn::read_in_turn};
 
 /// Bytes of entries at which no more are read ahead of consumers.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -40,7 +40,7 @@ pub(crate) trait OnLeader: Send + Sync + 'static {
 /// A replica.
 pub(crate) struct Replica {
     pub(crate) group: Arc<Group<ShardState>>,
-    pub(crate) intake: Arc<Intake>,
+    pub(crate) batcher: Arc<Batcher>,
     /// Held while the members are changed.
     pub(crate) reconfiguring: Mutex<()>,
     /// Held while the catalogue is told that the shard has begun: upkeep finds that again and again until it knows.
@@ -60,14 +60,14 @@ impl Replica {
         answers: Arc<dyn Answers>,
         on_leader: Arc<dyn OnLeader>,
     ) -> Arc<Self> {
-        let intake = Arc::new(Intake::default());
+        let batcher = Arc::new(Batcher::default());
         let mut tasks = JoinSet::new();
-        tasks.spawn(task::bound(intake.clone().run(group.clone(), answers)));
+        tasks.spawn(task::bound(batcher.clone().run(group.clone(), answers)));
         let serves = Arc::new(AtomicU64::new(0));
         tasks.spawn(task::bound(follow_leadership(group.clone(), on_leader, serves.clone())));
         Arc::new(Self {
             group,
-            intake,
+            batcher,
             reconfiguring: Mutex::default(),
             noting_begun: Mutex::default(),
             noting_restored: Mutex::default(),

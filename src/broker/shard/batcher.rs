@@ -38,7 +38,7 @@ type Asked = (NodeRun, u64);
 
 /// What waits to be proposed.
 #[derive(Default)]
-pub(crate) struct Intake {
+pub(crate) struct Batcher {
     state: Mutex<State>,
     arrived: Notify,
     /// Held for an entry that was refused, until it is known what became of it. Others that were refused wait in turn.
@@ -64,7 +64,7 @@ pub(crate) trait Answers: Send + Sync + 'static {
     fn first_request(&self, shard: u32) -> Option<Request>;
 }
 
-impl Intake {
+impl Batcher {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -262,22 +262,22 @@ mod tests {
             leader.initialize(BTreeSet::from([1])).await.unwrap();
             assert!(leader.leadership().wait_for(|now| now.leading).await.is_ok());
             leader.reconfigure(&BTreeSet::from([1, 2]), &BTreeSet::new()).await.unwrap();
-            let (intake, (answers, mut answered)) = (Arc::new(Intake::default()), mpsc::unbounded_channel());
-            let _running = tokio::spawn(intake.clone().run(leader.clone(), Arc::new(Answered(answers))));
+            let (batcher, (answers, mut answered)) = (Arc::new(Batcher::default()), mpsc::unbounded_channel());
+            let _running = tokio::spawn(batcher.clone().run(leader.clone(), Arc::new(Answered(answers))));
 
             way.is_cut.store(true, Ordering::Relaxed);
             while leader.committed_now().await.is_ok() {
                 yield_now().await;
             }
-            let push = |sequence| intake.push(Request { node: 1, session: 1, sequence, commands: Bytes::new() });
+            let push = |sequence| batcher.push(Request { node: 1, session: 1, sequence, commands: Bytes::new() });
             push(1);
-            while !intake.state().waiting.is_empty() {
+            while !batcher.state().waiting.is_empty() {
                 yield_now().await;
             }
             // This comes behind the request: so that was refused as well.
             let behind = leader.propose(Bytes::new()).await.unwrap();
             assert_eq!(behind.applied().await, Err(ProposeError::NotLeader));
-            while intake.refused.try_lock().is_ok() {
+            while batcher.refused.try_lock().is_ok() {
                 yield_now().await;
             }
             push(2);
@@ -294,23 +294,23 @@ mod tests {
 
     #[test]
     fn a_request_that_is_sent_again_is_written_once_until_it_is_known_what_became_of_it() {
-        let intake = Intake::default();
+        let batcher = Batcher::default();
         let push = |sequences: [u64; 2]| {
             for sequence in sequences {
-                intake.push(Request { node: 1, session: 1, sequence, commands: Bytes::from_static(b"commands") });
+                batcher.push(Request { node: 1, session: 1, sequence, commands: Bytes::from_static(b"commands") });
             }
         };
         let asked = |sequences: &[u64]| sequences.iter().map(|sequence| ((1, 1), *sequence)).collect::<Vec<_>>();
         // Every second, for as long as there is no majority.
         push([1, 2]);
         push([1, 2]);
-        assert_eq!(intake.next_entry().unwrap().0, asked(&[1, 2]));
+        assert_eq!(batcher.next_entry().unwrap().0, asked(&[1, 2]));
         push([1, 2]);
         push([2, 3]);
-        assert_eq!(intake.next_entry().unwrap().0, asked(&[3]));
-        intake.ended(&asked(&[1, 2]));
+        assert_eq!(batcher.next_entry().unwrap().0, asked(&[3]));
+        batcher.ended(&asked(&[1, 2]));
         push([2, 3]);
-        assert_eq!(intake.next_entry().unwrap().0, asked(&[2]));
-        assert!(intake.next_entry().is_none());
+        assert_eq!(batcher.next_entry().unwrap().0, asked(&[2]));
+        assert!(batcher.next_entry().is_none());
     }
 }
