@@ -19,7 +19,7 @@
 //! | `partition.rs` | [`partition_of`]: which partition of a topic a key belongs to |
 //! | `entries.rs`, `opened.rs` | which entries of the log are needed; [`OpenedEntry`]: the messages in one |
 //! | `numbers.rs` | [`Numbers`] of messages, as ranges |
-//! | `progress.rs` | each node's requests are taken once, and in order |
+//! | `deduplication.rs` | each node's requests are taken once, and in order |
 //! | `dispatcher.rs`, `holdings.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
 //! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
 //! | `dispatcher/returned.rs` | which messages are ready again |
@@ -30,6 +30,7 @@
 //! Invariant: the same commands in the same order give the same state on every replica and in every version.
 
 mod command;
+mod deduplication;
 mod dispatcher;
 mod entries;
 #[cfg(test)]
@@ -41,7 +42,6 @@ mod numbers;
 mod open_pages;
 mod opened;
 mod partition;
-mod progress;
 mod returns;
 mod routing;
 mod runs;

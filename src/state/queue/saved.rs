@@ -7,8 +7,8 @@ use ferrymq_wire::{Malformed, Reader, Write};
 
 use crate::{
     Queue, QueueId,
+    deduplication::Deduplication,
     gone::{Gone, save_queues},
-    progress::Progress,
 };
 
 pub(crate) const FORMAT: u8 = 2;
@@ -22,7 +22,7 @@ const PIECE: usize = 64 << 10;
 /// A shard's state as it was at a moment. It shares the pages of long queues with the shard.
 #[derive(Debug)]
 pub struct SavedShard {
-    pub(crate) progress: Progress,
+    pub(crate) deduplication: Deduplication,
     pub(crate) queues: Vec<(QueueId, Queue)>,
     pub(crate) left_out: Vec<(u64, Box<[u32]>)>,
     /// Some of those entries may have only messages of deleted queues.
@@ -41,8 +41,8 @@ pub fn begin_anew(beginning: Bytes) -> Result<Bytes, Malformed> {
     let mut from = Reader::new(beginning);
     let mut out = BytesMut::with_capacity(from.left());
     out.write_u8(from.u8("format")?);
-    Progress::restore(&mut from)?;
-    Progress::default().save(&mut out);
+    Deduplication::restore(&mut from)?;
+    Deduplication::default().save(&mut out);
     out.extend_from_slice(&from.rest());
     Ok(out.freeze())
 }
@@ -97,7 +97,7 @@ impl SavedShard {
         let mut out = Pieces { fields: BytesMut::with_capacity(PIECE * 2), pass };
         let has_gone = !self.gone.is_empty() || !self.passing.is_empty();
         out.fields().write_u8(if has_gone { FORMAT_WITH_GONE } else { FORMAT });
-        self.progress.save(out.fields());
+        self.deduplication.save(out.fields());
         out.fields().write_u64(self.queues.len() as u64);
         for (id, queue) in &self.queues {
             out.fields().write_u64(id.get());

@@ -13,11 +13,11 @@ use ferrymq_wire::{Fields, Malformed, Reader};
 use crate::{
     Command, DeleteIf, Holding, Numbers, OpenedEntry, Outcome, Queue, QueueId,
     command::{decode_request, encode_outcomes},
+    deduplication::{Deduplication, Turn},
     entries::Entries,
     gone::{Gone, restore_queues},
     open_pages::OpenPages,
     opened::{self, Commands},
-    progress::{Progress, Turn},
     runs::Place,
     saved::{self, SavedShard},
 };
@@ -104,7 +104,7 @@ pub struct Effects {
 /// The replicated state of a shard. Messages themselves stay in the log's entries; the state says which of them are live.
 #[derive(Debug, Default)]
 pub struct ShardMachine {
-    progress: Progress,
+    deduplication: Deduplication,
     queues: BTreeMap<QueueId, Queue>,
     entries: Entries,
     gone: Gone,
@@ -142,7 +142,7 @@ impl ShardMachine {
         let mut left_out = Vec::new();
         while !from.is_empty() {
             let Ok(request) = decode_request(&mut from) else { break };
-            let turn = self.progress.turn(request.node, request.session, request.sequence);
+            let turn = self.deduplication.turn(request.node, request.session, request.sequence);
             if turn != Turn::Take {
                 left_out.push(u32::try_from(outcomes.len()).unwrap_or(u32::MAX));
             }
@@ -447,7 +447,7 @@ impl ShardMachine {
     pub fn save(&self) -> SavedShard {
         let left_out = self.entries.all_left_out().map(|(entry, requests)| (entry, requests.into()));
         SavedShard {
-            progress: self.progress.clone(),
+            deduplication: self.deduplication.clone(),
             queues: self.queues.iter().map(|(id, queue)| (*id, queue.clone())).collect(),
             left_out: left_out.collect(),
             is_clearing: !self.clearing.is_empty(),
@@ -466,7 +466,7 @@ impl ShardMachine {
         if ![saved::FORMAT, saved::FORMAT_OF_WHOLE_RUNS, saved::FORMAT_WITH_GONE].contains(&format) {
             return Err(Malformed::Unknown { field: "format", value: format.into() });
         }
-        let mut machine = Self { progress: Progress::restore(from)?, pages, ..Self::default() };
+        let mut machine = Self { deduplication: Deduplication::restore(from)?, pages, ..Self::default() };
         for _ in 0..from.u64("queues")? {
             let id = from.u64("queue")?;
             let id = QueueId::new(id).ok_or(Malformed::Unknown { field: "queue", value: id })?;

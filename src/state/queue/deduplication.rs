@@ -7,7 +7,7 @@ use ferrymq_wire::{Fields, Malformed, Write};
 
 /// How far each node's requests were taken. One place a node: an earlier run's numbers go when a new run begins.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Progress {
+pub(crate) struct Deduplication {
     nodes: BTreeMap<u64, Run>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) enum Turn {
     Earlier(u64),
 }
 
-impl Progress {
+impl Deduplication {
     /// Whose turn it is; a request that is to be taken is counted as taken.
     pub(crate) fn turn(&mut self, node: u64, session: u64, sequence: u64) -> Turn {
         let run = self.nodes.entry(node).or_insert(Run { session, last: 0 });
@@ -76,20 +76,20 @@ mod tests {
 
     #[test]
     fn a_request_is_taken_once_and_in_order() {
-        let mut progress = Progress::default();
-        assert_eq!(progress.turn(1, 10, 1), Turn::Take);
-        assert_eq!(progress.turn(1, 10, 1), Turn::Taken);
-        assert_eq!(progress.turn(1, 10, 3), Turn::Wanted(2));
-        assert_eq!(progress.turn(1, 10, 2), Turn::Take);
-        assert_eq!(progress.turn(2, 10, 1), Turn::Take);
+        let mut deduplication = Deduplication::default();
+        assert_eq!(deduplication.turn(1, 10, 1), Turn::Take);
+        assert_eq!(deduplication.turn(1, 10, 1), Turn::Taken);
+        assert_eq!(deduplication.turn(1, 10, 3), Turn::Wanted(2));
+        assert_eq!(deduplication.turn(1, 10, 2), Turn::Take);
+        assert_eq!(deduplication.turn(2, 10, 1), Turn::Take);
     }
 
     #[test]
     fn a_new_run_begins_anew_and_ends_the_earlier_one() {
-        let mut progress = Progress::default();
-        assert_eq!(progress.turn(1, 10, 1), Turn::Take);
-        assert_eq!(progress.turn(1, 11, 1), Turn::Take);
-        assert_eq!(progress.turn(1, 10, 2), Turn::Earlier(11));
-        assert_eq!(progress.turn(1, 11, 2), Turn::Take);
+        let mut deduplication = Deduplication::default();
+        assert_eq!(deduplication.turn(1, 10, 1), Turn::Take);
+        assert_eq!(deduplication.turn(1, 11, 1), Turn::Take);
+        assert_eq!(deduplication.turn(1, 10, 2), Turn::Earlier(11));
+        assert_eq!(deduplication.turn(1, 11, 2), Turn::Take);
     }
 }
