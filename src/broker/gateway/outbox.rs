@@ -303,7 +303,7 @@ mod tests {
 
     use bytes::BytesMut;
     use ferrymq_core::{Confirmation, ExchangeName, Message, Properties, RoutingKey, VirtualHostName};
-    use ferrymq_queue::{Effects, Moment, Outcome, QueueId, ShardMachine, decode_outcomes, encode_request};
+    use ferrymq_queue::{Effects, EntryMetadata, Outcome, QueueId, ShardMachine, decode_outcomes, encode_request};
     use tokio::sync::Semaphore;
 
     use super::*;
@@ -426,7 +426,7 @@ mod tests {
         fn submit(&self, _shard: u32, request: Request) {
             let (mut entry, mut answers) = (BytesMut::new(), self.answers.borrow_mut());
             encode_request(&request, &mut entry);
-            let at = Moment { entry: answers.len() as u64, term: 1, time: 1 };
+            let at = EntryMetadata { entry: answers.len() as u64, term: 1, time: 1 };
             let reply = self.machine.borrow_mut().apply(at, entry.freeze(), &mut Effects::default());
             let outcomes = decode_outcomes(reply).unwrap().into_iter();
             answers.extend(outcomes.map(|outcome| (request.session, request.sequence, outcome)));

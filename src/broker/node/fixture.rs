@@ -18,7 +18,7 @@ use ferrymq_core::{
     ConsumerId, EventReceiver, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events,
 };
 use ferrymq_journal::Options;
-use ferrymq_queue::{Effects, Moment, Request, ShardMachine, encode_request};
+use ferrymq_queue::{Effects, EntryMetadata, Request, ShardMachine, encode_request};
 use ferrymq_replication::{DiskReader, Group, Lane, NodeId, Timing, Transport, TransportError};
 use ferrymq_testkit::SimulatedDisk;
 use futures::future::BoxFuture;
@@ -288,7 +288,7 @@ pub(super) fn first_request(node: &Inner, shard: u32) -> impl Fn(u64) -> ShardMa
     encode_request(&Request { node: 1, session: 1, sequence: 1, commands }, &mut entry);
     move |term| {
         let mut machine = ShardMachine::default();
-        machine.apply(Moment { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
+        machine.apply(EntryMetadata { entry: 1, term, time: 1 }, entry.clone().freeze(), &mut Effects::default());
         machine
     }
 }

@@ -308,7 +308,7 @@ fn take_from(
 #[cfg(test)]
 mod tests {
     use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
-    use ferrymq_queue::{CommandWriter, Moment, Request, encode_request};
+    use ferrymq_queue::{CommandWriter, EntryMetadata, Request, encode_request};
 
     use super::*;
 
@@ -319,7 +319,7 @@ mod tests {
         write(&mut writer);
         encode_request(&Request { node: 1, session: 1, sequence: entry, commands: writer.take() }, &mut out);
         let (command, mut effects) = (out.freeze(), Effects::default());
-        machine.apply(Moment { entry, term: 1, time: 1 }, command.clone(), &mut effects);
+        machine.apply(EntryMetadata { entry, term: 1, time: 1 }, command.clone(), &mut effects);
         logs.follow(entry, &command, &effects, machine);
     }
 
@@ -389,7 +389,7 @@ mod tests {
         writer.enqueue(LOG, &message);
         encode_request(&Request { node: 1, session: 1, sequence: 1, commands: writer.take() }, &mut buffer);
         let (command, mut effects) = (buffer.freeze(), Effects::default());
-        machine.apply(Moment { entry: 1, term: 1, time: 1 }, command.clone(), &mut effects);
+        machine.apply(EntryMetadata { entry: 1, term: 1, time: 1 }, command.clone(), &mut effects);
         logs.follow(1, &command, &effects, &machine);
         drop(effects);
         assert!(logs.recent.message(&machine, LOG, Place { entry: 1, ordinal: 0 }).is_some());

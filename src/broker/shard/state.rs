@@ -12,7 +12,8 @@ use std::{
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatcher, Effects, Holding, Moment, Place, QueueId, SavedShard, ShardMachine, UnderWay,
+    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, Holding, Place, QueueId, SavedShard, ShardMachine,
+    UnderWay,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
@@ -475,8 +476,11 @@ impl ShardState {
 impl Machine for ShardState {
     fn apply(&mut self, at: Applied, command: Bytes, freed: &mut Vec<u64>) -> Bytes {
         let mut effects = Effects::default();
-        let reply =
-            self.machine.apply(Moment { entry: at.index, term: at.term, time: at.time }, command.clone(), &mut effects);
+        let reply = self.machine.apply(
+            EntryMetadata { entry: at.index, term: at.term, time: at.time },
+            command.clone(),
+            &mut effects,
+        );
         if self.machine.is_outgrown() {
             tracing::error!(shard = self.shard, entry = at.index, "{OUTGROWN}");
             return reply;

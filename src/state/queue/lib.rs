@@ -62,7 +62,7 @@ pub use partition::partition_of;
 pub use routing::{Exchange, Match};
 pub use runs::{Place, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
-pub use shard::{Effect, Effects, Moment, ShardMachine};
+pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;
 pub use window::{UnderWay, Window};
 

@@ -32,7 +32,7 @@ const ENTRY_BYTES: u64 = 84;
 
 /// Where and when an entry was committed; the same on every replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Moment {
+pub struct EntryMetadata {
     /// The entry's index in its shard's log.
     pub entry: u64,
     /// The term of the leader that took it.
@@ -136,7 +136,7 @@ impl ShardMachine {
 
     /// Applies an entry, and gives the answer that [`decode_outcomes`](crate::decode_outcomes) reads. What cannot be read
     /// has no effect from there on, on every replica alike.
-    pub fn apply(&mut self, at: Moment, entry: Bytes, effects: &mut Effects) -> Bytes {
+    pub fn apply(&mut self, at: EntryMetadata, entry: Bytes, effects: &mut Effects) -> Bytes {
         let mut from = Reader::new(entry);
         let mut outcomes = Vec::new();
         let mut left_out = Vec::new();
@@ -265,7 +265,7 @@ impl ShardMachine {
         })
     }
 
-    fn run(&mut self, at: Moment, command: Command, effects: &mut Effects) {
+    fn run(&mut self, at: EntryMetadata, command: Command, effects: &mut Effects) {
         match command {
             Command::Enqueue { queue, message } => {
                 let Some(stored) = self.made(queue) else { return self.miss_if_gone(queue) };
@@ -336,7 +336,7 @@ impl ShardMachine {
         }
     }
 
-    fn may_delete(&self, at: Moment, queue: QueueId, only: DeleteIf) -> bool {
+    fn may_delete(&self, at: EntryMetadata, queue: QueueId, only: DeleteIf) -> bool {
         let is_empty = || self.queues.get(&queue).is_none_or(Queue::is_empty);
         only.term.is_none_or(|term| term == at.term) && (!only.empty || is_empty())
     }

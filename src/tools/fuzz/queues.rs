@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeKind, ExchangeName, MAX_NAME_BYTES, Message, Properties, RoutingKey};
 use ferrymq_journal::Disk as _;
 use ferrymq_queue::{
-    CommandWriter, Effects, Exchange, Holding, Moment, OpenedEntry, QueueId, Request, ShardMachine, begin_anew,
+    CommandWriter, Effects, EntryMetadata, Exchange, Holding, OpenedEntry, QueueId, Request, ShardMachine, begin_anew,
     decode_message, decode_outcomes, encode_message, encode_request,
 };
 use ferrymq_replication::StateReader;
@@ -118,7 +118,8 @@ fn request(session: u64, sequence: u64, commands: Bytes) -> Bytes {
 }
 
 fn apply(machine: &mut ShardMachine, entry: u64, bytes: Bytes) {
-    let answer = machine.apply(Moment { entry, term: 4, time: 1_000 + entry % 7 }, bytes, &mut Effects::default());
+    let answer =
+        machine.apply(EntryMetadata { entry, term: 4, time: 1_000 + entry % 7 }, bytes, &mut Effects::default());
     decode_outcomes(answer).expect("whoever asked can read the answer");
 }
 

@@ -3,7 +3,7 @@ use std::iter::once;
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
-    CommandWriter, Consumer, ConsumerKey, Dispatcher, Effects, Moment, Request, ShardMachine, encode_message,
+    CommandWriter, Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, Request, ShardMachine, encode_message,
     encode_request,
 };
 
@@ -276,7 +276,7 @@ fn a_big_message_comes_also_behind_small_ones_of_its_entry() {
     encode_request(&Request { node: 1, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
     let entry = entry.freeze();
     let mut shard = ShardMachine::default();
-    shard.apply(Moment { entry: 1, term: 1, time: 1 }, entry.clone(), &mut Effects::default());
+    shard.apply(EntryMetadata { entry: 1, term: 1, time: 1 }, entry.clone(), &mut Effects::default());
     let (stored, opened) = (shard.queue(queue).unwrap(), shard.open(1, entry));
 
     let (mut dispatcher, key) = (Dispatcher::default(), ConsumerKey { node: 1, consumer });

@@ -33,7 +33,7 @@ impl Shard {
 
     fn answered(&mut self, entry: Bytes) -> (Effects, Bytes) {
         let mut effects = Effects::default();
-        let at = Moment { entry: self.log.len() as u64, term: TERM, time: 5 };
+        let at = EntryMetadata { entry: self.log.len() as u64, term: TERM, time: 5 };
         let answer = self.machine.apply(at, entry.clone(), &mut effects);
         self.log.push(entry);
         (effects, answer)

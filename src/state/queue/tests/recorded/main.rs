@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
-    CommandWriter, Effect, Effects, Holding, Moment, Outcome, QueueId, Request, ShardMachine, decode_message,
+    CommandWriter, Effect, Effects, EntryMetadata, Holding, Outcome, QueueId, Request, ShardMachine, decode_message,
     decode_outcomes, encode_request,
 };
 use ferrymq_wire::Reader;
@@ -26,7 +26,7 @@ use ferrymq_wire::Reader;
 const FOLDER: &str = "tests/recorded";
 
 struct Entry {
-    at: Moment,
+    at: EntryMetadata,
     bytes: Bytes,
 }
 
@@ -68,7 +68,7 @@ fn read(path: &Path) -> Vec<Entry> {
     let entry = |line: &str| {
         let mut words = line.split(' ');
         let mut number = || words.next().unwrap().parse().unwrap();
-        let at = Moment { entry: number(), term: number(), time: number() };
+        let at = EntryMetadata { entry: number(), term: number(), time: number() };
         let hex = words.next().unwrap();
         let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
         Entry { at, bytes: (0..hex.len()).step_by(2).map(byte).collect() }
@@ -202,7 +202,7 @@ impl Log {
             encode_request(&request, &mut bytes);
         }
         let entry = self.entries.len() as u64 + 1;
-        let at = Moment { entry, term: 3, time: 1_700_000_000_000 + entry * 10 };
+        let at = EntryMetadata { entry, term: 3, time: 1_700_000_000_000 + entry * 10 };
         self.entries.push(Entry { at, bytes: bytes.freeze() });
     }
 }
