@@ -513,9 +513,9 @@ impl Machine for ShardState {
         Some(self.machine.needed_bytes())
     }
 
-    fn distil(&self, index: u64, command: Bytes) -> Bytes {
+    fn compact(&self, index: u64, command: Bytes) -> Bytes {
         // What cannot be read put nothing into any queue.
-        self.machine.distil(index, command).unwrap_or_default()
+        self.machine.compact(index, command).unwrap_or_default()
     }
 
     fn snapshot(&self) -> Box<dyn State> {

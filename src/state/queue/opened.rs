@@ -97,20 +97,20 @@ impl Iterator for Commands {
 
 /// The entry with only those messages that are wanted. Before each of them, others of its queue are empty, so that ordinals
 /// stay what they are; nothing else is left of it.
-pub(crate) fn distil(
+pub(crate) fn compact(
     entry: Bytes,
     left_out: &[u32],
     mut wanted: impl FnMut(QueueId, u32) -> bool,
 ) -> Result<Bytes, Malformed> {
     let mut out = BytesMut::with_capacity(entry.len());
-    let mut queues: BTreeMap<QueueId, Distilled> = BTreeMap::new();
+    let mut queues: BTreeMap<QueueId, Compacted> = BTreeMap::new();
     let mut end = 0;
     for (request, commands) in requests(entry) {
         let length_at = encode_emptied(&mut out);
         if !left_out.contains(&request) {
             for command in Commands(Reader::new(commands)) {
                 let Command::Enqueue { queue, message } = command else { continue };
-                let Distilled { seen, put } = queues.entry(queue).or_default();
+                let Compacted { seen, put } = queues.entry(queue).or_default();
                 *seen += 1;
                 if wanted(queue, *seen - 1) {
                     (*put + 1..*seen).for_each(|_| encode_enqueue(queue, &[], &mut out));
@@ -134,7 +134,7 @@ pub(crate) fn distil(
 
 /// How far an entry's messages for one queue were gone through, and how many of them were put, empty ones included.
 #[derive(Default)]
-struct Distilled {
+struct Compacted {
     seen: u32,
     put: u32,
 }
@@ -178,14 +178,14 @@ mod tests {
     }
 
     #[test]
-    fn a_distilled_entry_has_what_is_wanted_in_its_place() {
+    fn a_compacted_entry_has_what_is_wanted_in_its_place() {
         let whole = entry(&[&[(A, "a0"), (A, "a1")], &[(A, "twice")], &[(A, "a2")]]);
-        let distilled = distil(whole.clone(), &[1], |_, ordinal| ordinal == 2).unwrap();
-        assert!(distilled.len() < whole.len());
-        let opened = OpenedEntry::new(distilled.clone(), &[1]);
+        let compacted = compact(whole.clone(), &[1], |_, ordinal| ordinal == 2).unwrap();
+        assert!(compacted.len() < whole.len());
+        let opened = OpenedEntry::new(compacted.clone(), &[1]);
         assert_eq!(body(&opened, A, 2), "a2");
         assert!(opened.message(A, 0).unwrap().is_empty());
-        assert_eq!(distil(distilled.clone(), &[1], |_, ordinal| ordinal == 2), Ok(distilled));
+        assert_eq!(compact(compacted.clone(), &[1], |_, ordinal| ordinal == 2), Ok(compacted));
     }
 
     /// Beside one that waits for long may have been any number that did not.
@@ -195,10 +195,10 @@ mod tests {
         let busy = vec![(b, "busy"); 1000];
         let first = [&busy[..], &[(A, "waits")][..], &busy[..]].concat();
         let whole = entry(&[&first[..], &busy[..]]);
-        let distilled = distil(whole, &[], |queue, _| queue == A).unwrap();
-        assert_eq!(body(&OpenedEntry::new(distilled.clone(), &[]), A, 0), "waits");
-        assert!(distilled.len() < 200, "{} bytes", distilled.len());
-        assert!(distil(distilled, &[], |_, _| false).unwrap().is_empty());
+        let compacted = compact(whole, &[], |queue, _| queue == A).unwrap();
+        assert_eq!(body(&OpenedEntry::new(compacted.clone(), &[]), A, 0), "waits");
+        assert!(compacted.len() < 200, "{} bytes", compacted.len());
+        assert!(compact(compacted, &[], |_, _| false).unwrap().is_empty());
     }
 
     /// It is done with the shard locked.
@@ -209,7 +209,7 @@ mod tests {
             let whole = entry(&[&messages[..]]);
             let runs = (0..5).map(|_| {
                 let begun = processor_time();
-                distil(whole.clone(), &[], |_, _| true).unwrap();
+                compact(whole.clone(), &[], |_, _| true).unwrap();
                 processor_time() - begun
             });
             runs.min().unwrap()

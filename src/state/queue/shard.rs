@@ -240,7 +240,7 @@ impl ShardMachine {
         messages.sum::<u64>() + self.entries.needed() * ENTRY_BYTES
     }
 
-    /// Opens an entry that was applied: its bytes are those that were, or what [`ShardMachine::distil`] gave. In one that is
+    /// Opens an entry that was applied: its bytes are those that were, or what [`ShardMachine::compact`] gave. In one that is
     /// needed no more there is nothing.
     #[must_use]
     pub fn open(&self, entry: u64, bytes: Bytes) -> OpenedEntry {
@@ -259,8 +259,8 @@ impl ShardMachine {
     /// # Errors
     ///
     /// [`Malformed`] where it is no entry.
-    pub fn distil(&self, entry: u64, bytes: Bytes) -> Result<Bytes, Malformed> {
-        opened::distil(bytes, self.entries.left_out(entry), |queue, ordinal| {
+    pub fn compact(&self, entry: u64, bytes: Bytes) -> Result<Bytes, Malformed> {
+        opened::compact(bytes, self.entries.left_out(entry), |queue, ordinal| {
             self.queues.get(&queue).is_some_and(|queue| queue.has(Place { entry, ordinal }))
         })
     }

@@ -268,7 +268,7 @@ impl GroupLog {
                     None => break,
                 },
             };
-            if matches!(&payload, Payload::Normal(command) if command.distilled) {
+            if matches!(&payload, Payload::Normal(command) if command.compacted) {
                 // It was let go of before it was archived, and written again with what the machine needs of it.
                 if !entries.is_empty() {
                     break;

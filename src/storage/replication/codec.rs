@@ -92,7 +92,7 @@ pub(crate) fn entry_parts(entry: &Entry) -> (Bytes, Bytes) {
             Bytes::new()
         }
         Payload::Normal(command) => {
-            head.write_u8(if command.distilled { DISTILLED } else { NORMAL });
+            head.write_u8(if command.compacted { DISTILLED } else { NORMAL });
             head.write_u64(command.time);
             command.bytes.clone()
         }
@@ -112,7 +112,7 @@ pub(crate) fn take_entry(index: u64, bytes: Bytes) -> Result<Entry, Malformed> {
     let payload = match from.u8("entry kind")? {
         BLANK => Payload::Blank,
         kind @ (NORMAL | DISTILLED) => {
-            Payload::Normal(Command { time: from.u64("entry time")?, bytes: from.rest(), distilled: kind == DISTILLED })
+            Payload::Normal(Command { time: from.u64("entry time")?, bytes: from.rest(), compacted: kind == DISTILLED })
         }
         MEMBERSHIP => Payload::Membership(take_membership(&mut from)?),
         value => return Err(Malformed::Unknown { field: "entry kind", value: value.into() }),
@@ -121,11 +121,15 @@ pub(crate) fn take_entry(index: u64, bytes: Bytes) -> Result<Entry, Malformed> {
 }
 
 /// An entry's record with only what is needed of its command, which it says of itself from then on.
-pub(crate) fn with_command(index: u64, record: Bytes, distil: impl FnOnce(Bytes) -> Bytes) -> Result<Bytes, Malformed> {
+pub(crate) fn with_command(
+    index: u64,
+    record: Bytes,
+    compact: impl FnOnce(Bytes) -> Bytes,
+) -> Result<Bytes, Malformed> {
     let mut entry = take_entry(index, record)?;
     if let Payload::Normal(command) = &mut entry.payload {
-        let left = distil(command.bytes.clone());
-        command.distilled |= left != command.bytes;
+        let left = compact(command.bytes.clone());
+        command.compacted |= left != command.bytes;
         command.bytes = left;
     }
     let (head, body) = entry_parts(&entry);
@@ -277,7 +281,7 @@ mod tests {
         let some = with_command(9, whole, |all| all.slice(..3)).unwrap();
         for record in [some.clone(), with_command(9, some, |all| all).unwrap()] {
             let Payload::Normal(left) = take_entry(9, record).unwrap().payload else { panic!("a command") };
-            assert_eq!(left, Command { time: 17, bytes: Bytes::from_static(b"com"), distilled: true });
+            assert_eq!(left, Command { time: 17, bytes: Bytes::from_static(b"com"), compacted: true });
         }
     }
 

@@ -53,7 +53,7 @@ pub(crate) trait Needs: Send + Sync {
     fn needs(&self, index: u64) -> bool;
 
     /// A command, with only what the machine needs of it.
-    fn distil(&self, index: u64, command: Bytes) -> Bytes;
+    fn compact(&self, index: u64, command: Bytes) -> Bytes;
 
     /// The last entry that it has applied, and what it needs of all up to that: see
     /// [`Machine::needed_bytes`](crate::Machine::needed_bytes).
@@ -137,9 +137,9 @@ impl GroupLog {
     }
 
     /// A command as it is to be written again: whole where it is not archived yet, else with what the machine needs of it.
-    pub(crate) fn distil(&self, index: u64, command: Bytes) -> Bytes {
+    pub(crate) fn compact(&self, index: u64, command: Bytes) -> Bytes {
         match self.machine.get().filter(|_| !self.is_held(index)) {
-            Some(machine) => machine.distil(index, command),
+            Some(machine) => machine.compact(index, command),
             None => command,
         }
     }

@@ -64,7 +64,7 @@ pub trait Machine: Send + 'static {
     }
 
     /// A command that it needs, with only what it needs of it.
-    fn distil(&self, index: u64, command: Bytes) -> Bytes {
+    fn compact(&self, index: u64, command: Bytes) -> Bytes {
         let _ = index;
         command
     }
@@ -138,12 +138,12 @@ impl<M: Machine> Needs for Asked<M> {
         !self.knows(index) || lock(&self.machine).needs(index) || self.pages.is_broken()
     }
 
-    fn distil(&self, index: u64, command: Bytes) -> Bytes {
+    fn compact(&self, index: u64, command: Bytes) -> Bytes {
         if !self.knows(index) {
             return command;
         }
-        let distilled = lock(&self.machine).distil(index, command.clone());
-        if self.pages.is_broken() { command } else { distilled }
+        let compacted = lock(&self.machine).compact(index, command.clone());
+        if self.pages.is_broken() { command } else { compacted }
     }
 
     fn needed_bytes(&self) -> Option<(u64, u64)> {

@@ -44,16 +44,16 @@ impl<M: Machine> Group<M> {
     /// Goes on from an entry; gives the next one to go on from, where there may be more.
     async fn rewrite_some(&self, clean_before: u64, from: u64, passed: &mut Again) -> io::Result<Option<u64>> {
         let log = self.log.clone();
-        let distilled = blocking(move || {
+        let compacted = blocking(move || {
             let (old, next) = log.kept_before(clean_before, from)?;
             let read = bytes_in_journal(&old);
-            let distilled = old.into_iter().map(|(index, record)| {
-                let record = codec::with_command(index, record, |command| log.distil(index, command));
+            let compacted = old.into_iter().map(|(index, record)| {
+                let record = codec::with_command(index, record, |command| log.compact(index, command));
                 Ok((index, record.map_err(io::Error::other)?))
             });
-            Ok((distilled.collect::<io::Result<Vec<KeptEntry>>>()?, read, next))
+            Ok((compacted.collect::<io::Result<Vec<KeptEntry>>>()?, read, next))
         });
-        let (entries, read, next) = distilled.await?;
+        let (entries, read, next) = compacted.await?;
         let these = Again { read, written: bytes_in_journal(&entries) };
         if !self.store.may_write_again(these, *passed) {
             *passed = Again { read: passed.read + these.read, written: passed.written + these.written };

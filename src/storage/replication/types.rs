@@ -21,13 +21,13 @@ pub(crate) struct Command {
     /// The command, in the machine's own encoding.
     pub(crate) bytes: Bytes,
     /// Only what the machine needs of it is left: no other replica can apply it.
-    pub(crate) distilled: bool,
+    pub(crate) compacted: bool,
 }
 
 impl Command {
     /// A command as its leader took it.
     pub(crate) fn whole(time: u64, bytes: Bytes) -> Self {
-        Self { time, bytes, distilled: false }
+        Self { time, bytes, compacted: false }
     }
 }
 

@@ -82,7 +82,7 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "queue-commands",
-        holds: "a live message is found in its entry, also once that was distilled or the queue restored",
+        holds: "a live message is found in its entry, also once that was compacted or the queue restored",
         run: queues::commands,
         seeds: queues::logs,
         memory: (16 << 10, 16),

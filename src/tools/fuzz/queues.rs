@@ -33,9 +33,9 @@ pub(crate) fn commands(input: &[u8]) {
         log.push(entry);
     }
     let live = messages(&machine, &log);
-    let distilled: Vec<Bytes> =
-        (0..).zip(&log).map(|(at, entry)| machine.distil(at, entry.clone()).unwrap_or_default()).collect();
-    assert_eq!(messages(&machine, &distilled), live, "a message is another one once its entry was written again");
+    let compacted: Vec<Bytes> =
+        (0..).zip(&log).map(|(at, entry)| machine.compact(at, entry.clone()).unwrap_or_default()).collect();
+    assert_eq!(messages(&machine, &compacted), live, "a message is another one once its entry was written again");
     let restored = restored(&machine);
     assert_eq!(messages(&restored, &log), live, "a message is another one once the state was restored");
     assert_eq!(saved(&restored), saved(&self::restored(&restored)));

@@ -132,7 +132,7 @@ fn an_entry_is_free_when_its_last_message_has_gone() {
     let effects = shard.write(|commands| commands.accept(QUEUE, &[1, 2]));
     assert_eq!(effects.happened, [Effect::Removed { queue: QUEUE, first: 1, count: 2 }]);
     assert_eq!(effects.freed, Vec::<u64>::new());
-    let kept = shard.machine.distil(0, shard.log[0].clone()).unwrap();
+    let kept = shard.machine.compact(0, shard.log[0].clone()).unwrap();
     assert!(kept.len() < shard.log[0].len());
     shard.log[0] = kept;
     assert_eq!(shard.body(3).as_deref(), Some("c"));
@@ -170,7 +170,7 @@ fn a_trimmed_log_lets_go_of_its_oldest_entries_and_its_numbers_stay() {
     }
     let effects = shard.write(|commands| commands.trim(QUEUE, 3));
     assert_eq!((effects.happened, effects.freed), (vec![Effect::Purged { queue: QUEUE, upto: 3 }], vec![0]));
-    let kept = shard.machine.distil(1, shard.log[1].clone()).unwrap();
+    let kept = shard.machine.compact(1, shard.log[1].clone()).unwrap();
     shard.log[1] = kept;
     shard.machine = restored(&shard.machine);
     let log = shard.machine.queue(QUEUE).unwrap();

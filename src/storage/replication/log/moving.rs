@@ -78,7 +78,7 @@ mod tests {
             false
         }
 
-        fn distil(&self, _: u64, command: Bytes) -> Bytes {
+        fn compact(&self, _: u64, command: Bytes) -> Bytes {
             command
         }
 

@@ -115,7 +115,7 @@ mod tests {
             index.is_multiple_of(2)
         }
 
-        fn distil(&self, _: u64, command: Bytes) -> Bytes {
+        fn compact(&self, _: u64, command: Bytes) -> Bytes {
             command
         }
 

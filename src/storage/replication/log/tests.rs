@@ -40,7 +40,7 @@ impl Needs for Watching {
         false
     }
 
-    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+    fn compact(&self, _: u64, command: Bytes) -> Bytes {
         command
     }
 
@@ -79,7 +79,7 @@ impl Needs for LookingIn {
         index.is_multiple_of(2)
     }
 
-    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+    fn compact(&self, _: u64, command: Bytes) -> Bytes {
         command
     }
 

@@ -80,10 +80,10 @@ fn a_message_that_was_emptied_elsewhere_is_passed_over_and_takes_no_room_of_a_co
     // Another replica has settled the first message, and written the entry again without it.
     let (mut other, entries) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
     apply(&mut other, 2, |commands| commands.accept(QUEUE, &[1]));
-    let distilled = other.distil(1, entries[0].clone());
+    let compacted = other.compact(1, entries[0].clone());
     let (mut state, _) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1)]]);
     state.attach(2, &attachment(7)).unwrap();
-    state.read(1, vec![(1, Some(distilled))]);
+    state.read(1, vec![(1, Some(compacted))]);
     assert_eq!(*told.delivered.lock().unwrap(), [(2, 2, false)]);
 }
 

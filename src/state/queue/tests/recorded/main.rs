@@ -41,7 +41,7 @@ fn every_version_makes_the_same_of_a_log() {
     for path in logs {
         let (log, state) = (read(&path), fs::read_to_string(path.with_extension("state")).unwrap());
         // As it is; by snapshots after every entry; with all that is kept written again.
-        for way in [Way::Plain, Way::Snapshots, Way::Distilled] {
+        for way in [Way::Plain, Way::Snapshots, Way::Compacted] {
             assert_eq!(replay(&log, way), state, "{} {way:?}", path.display());
         }
     }
@@ -80,7 +80,7 @@ fn read(path: &Path) -> Vec<Entry> {
 enum Way {
     Plain,
     Snapshots,
-    Distilled,
+    Compacted,
 }
 
 /// What becomes of a log, for people and for comparing.
@@ -106,8 +106,8 @@ fn replay(log: &[Entry], way: Way) -> String {
             written.unwrap();
             machine = ShardMachine::restore(&mut Reader::new(saved.into()), None).unwrap();
         }
-        if way == Way::Distilled {
-            kept.iter_mut().for_each(|(entry, bytes)| *bytes = machine.distil(*entry, bytes.clone()).unwrap());
+        if way == Way::Compacted {
+            kept.iter_mut().for_each(|(entry, bytes)| *bytes = machine.compact(*entry, bytes.clone()).unwrap());
         }
     }
     for (id, queue) in machine.queues() {

@@ -30,8 +30,8 @@ impl Machine for Paged {
         self.memory.needs(index)
     }
 
-    /// What is on no page is not there: so `ShardMachine::distil` takes it.
-    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+    /// What is on no page is not there: so `ShardMachine::compact` takes it.
+    fn compact(&self, _: u64, command: Bytes) -> Bytes {
         if self.pages.get(self.page).is_some() { command } else { Bytes::new() }
     }
 

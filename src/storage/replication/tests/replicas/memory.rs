@@ -24,7 +24,7 @@ impl Machine for Memory {
         self.0.contains(&index)
     }
 
-    fn distil(&self, _: u64, command: Bytes) -> Bytes {
+    fn compact(&self, _: u64, command: Bytes) -> Bytes {
         let word = command.split(|byte| *byte == b',').next().map_or(0, <[u8]>::len);
         command.slice(..word)
     }
