@@ -11,7 +11,7 @@ use std::{
 };
 
 use ferrymq_core::{ConsumerId, Delivery, Event, EventSender, Memory, Settlement, Share, Work};
-use ferrymq_queue::{Holding, QueueId, UnderWay, Window};
+use ferrymq_queue::{Holding, InFlight, QueueId, Window};
 
 pub(crate) use self::late::Late;
 use self::late::{Awaited, delivery};
@@ -100,7 +100,7 @@ struct Entry {
     /// What there is for messages that are larger than its window.
     memory: Memory,
     late: Option<Awaited>,
-    under_way: UnderWay,
+    under_way: InFlight,
     /// Passed on, and not granted again yet.
     passed_on: Window,
 }
@@ -222,7 +222,7 @@ impl Consumers {
             window: Arc::new(memory),
             memory: new.memory,
             late: None,
-            under_way: UnderWay::default(),
+            under_way: InFlight::default(),
             passed_on: Window::default(),
         };
         state.of_sessions.insert((entry.session, consumer));

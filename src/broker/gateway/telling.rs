@@ -32,14 +32,14 @@ mod tests {
         thread,
     };
 
-    use ferrymq_queue::{UnderWay, Window};
+    use ferrymq_queue::{InFlight, Window};
 
     use super::*;
 
     #[test]
     fn what_was_passed_on_is_not_told_before_all_that_is_under_way() {
         let (telling, under_way) = (Telling::default(), AtomicU32::new(3));
-        let at_leader = Mutex::new(UnderWay::default());
+        let at_leader = Mutex::new(InFlight::default());
         thread::scope(|scope| {
             telling.of_all(|| {
                 let deliveries = under_way.load(Ordering::SeqCst);
@@ -51,7 +51,7 @@ mod tests {
                 });
                 // Time enough to come first, where it may.
                 (0..10_000).take_while(|_| !passes_on.is_finished()).for_each(|_| thread::yield_now());
-                *at_leader.lock().unwrap() = UnderWay::of(Window { deliveries, bytes: 1 << 20 });
+                *at_leader.lock().unwrap() = InFlight::of(Window { deliveries, bytes: 1 << 20 });
             });
         });
         assert_eq!(at_leader.into_inner().unwrap().all(), Window::default());

@@ -15,9 +15,9 @@ const GONE_REMEMBERED: usize = 1000;
 /// The shards in which what a step of upkeep has put has not taken effect. It puts nothing more there: a leader may commit nothing
 /// and not pause, as the only mirror on a full disk. The same would be found each time, and all of it kept.
 #[derive(Default)]
-pub(super) struct UnderWay(BTreeMap<u32, oneshot::Receiver<()>>);
+pub(super) struct InFlight(BTreeMap<u32, oneshot::Receiver<()>>);
 
-impl UnderWay {
+impl InFlight {
     /// Notes all that was put into a shard so far.
     fn note(&mut self, outbox: &Outbox) {
         if let Some(taken_effect) = outbox.behind_all() {
@@ -37,7 +37,7 @@ impl UnderWay {
 
 impl Inner {
     /// Where a long queue was deleted and nothing else comes, its messages are let go of all the same.
-    pub(super) fn clear_shards(&self, under_way: &mut UnderWay) {
+    pub(super) fn clear_shards(&self, under_way: &mut InFlight) {
         under_way.forget_ended();
         for (shard, replica) in self.all_replicas() {
             if under_way.goes_to(shard) || !replica.takes_upkeep() {
@@ -53,7 +53,7 @@ impl Inner {
 
     /// Makes the queues of the shards that this node leads those that the catalogue has. Nodes that are `reached` only by others
     /// may still have consumers, and so may those within reach: what they tell waits behind the messages on their links.
-    pub(super) fn match_queues(&self, under_way: &mut UnderWay, reached: &BTreeSet<NodeId>) {
+    pub(super) fn match_queues(&self, under_way: &mut InFlight, reached: &BTreeSet<NodeId>) {
         under_way.forget_ended();
         let mut running = reached.clone();
         running.extend(self.links.peers().into_iter().map(|(node, _)| node).filter(|node| self.is_within_reach(*node)));
@@ -115,10 +115,10 @@ mod tests {
         let (node, queue, term) = leader().await;
         let (replica, outbox) = (node.replica(queue.shard).unwrap(), node.outbox(queue.shard));
         replica.group.machine().pause(term);
-        node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
+        node.match_queues(&mut InFlight::default(), &BTreeSet::new());
         assert!(outbox.is_idle());
         replica.group.machine().resume(term);
-        node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
+        node.match_queues(&mut InFlight::default(), &BTreeSet::new());
         assert!(!outbox.is_idle(), "the queue is to be made");
     }
 
@@ -132,7 +132,7 @@ mod tests {
         for (unheard, is_waited_for) in [(3, false), (2, true)] {
             replica.group.machine().not_heard(BTreeSet::from([unheard]));
             for _ in 0..2 {
-                node.match_queues(&mut UnderWay::default(), &BTreeSet::new());
+                node.match_queues(&mut InFlight::default(), &BTreeSet::new());
             }
             let closing = replica.group.machine().close(queue.id, Only { if_unused: true, if_empty: false });
             assert_eq!(closing.is_none(), is_waited_for, "node {unheard}");
@@ -142,8 +142,8 @@ mod tests {
     }
 
     /// Runs a step that finds the same to do in a shard each time.
-    fn assert_nothing_gathers(node: &Inner, shard: u32, step: fn(&Inner, &mut UnderWay)) {
-        let (outbox, mut under_way) = (node.outbox(shard), UnderWay::default());
+    fn assert_nothing_gathers(node: &Inner, shard: u32, step: fn(&Inner, &mut InFlight)) {
+        let (outbox, mut under_way) = (node.outbox(shard), InFlight::default());
         step(node, &mut under_way);
         let one = outbox.under_way();
         assert!(one > 0, "there is something to do");

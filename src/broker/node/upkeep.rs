@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{
-    Inner, currency::Currency, inner::OpenCatalogue, removals::Removals, shard_queues::UnderWay, short_logs::beside,
+    Inner, currency::Currency, inner::OpenCatalogue, removals::Removals, shard_queues::InFlight, short_logs::beside,
     succession::Succession,
 };
 use crate::{
@@ -175,7 +175,7 @@ impl Inner {
         let mut seldom = Instant::now();
         let (mut away, mut of_nobody, mut not_opened) = (BTreeSet::new(), BTreeSet::new(), HashMap::new());
         let (mut away_since, mut placement) = (BTreeMap::new(), Placement::default());
-        let (mut succession, mut matching) = (Succession::default(), UnderWay::default());
+        let (mut succession, mut matching) = (Succession::default(), InFlight::default());
         let mut removals = Removals::default();
         while !self.is_stopping() {
             tokio::select! {
@@ -230,7 +230,7 @@ impl Inner {
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut trimmed, mut trimming, mut has_more_to_trim) = (Instant::now(), BTreeMap::new(), false);
-        let mut clearing = UnderWay::default();
+        let mut clearing = InFlight::default();
         while !self.is_stopping() && !self.is_outgrown() {
             self.clear_shards(&mut clearing);
             if has_more_to_trim || trimmed.elapsed() >= SOMETIMES {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatched, Dispatcher, Effect, Queue, QueueId, ShardMachine, UnderWay, Wanted,
+    Consumer, ConsumerKey, Dispatched, Dispatcher, Effect, InFlight, Queue, QueueId, ShardMachine, Wanted,
 };
 use ferrymq_replication::NodeId;
 
@@ -176,7 +176,7 @@ impl LeaderState {
 
     /// Attaches a consumer, also one that is back; gives false where another one has the queue for itself. Where it is lost, its
     /// queue has all of its time again.
-    pub(super) fn attach(&mut self, queue: QueueId, consumer: Consumer, under_way: UnderWay) -> bool {
+    pub(super) fn attach(&mut self, queue: QueueId, consumer: Consumer, under_way: InFlight) -> bool {
         self.deserted.remove(&queue);
         self.dispatcher_for(consumer.key.node, queue).attach(consumer, under_way)
     }

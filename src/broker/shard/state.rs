@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, Holding, Place, QueueId, SavedShard, ShardMachine,
-    UnderWay,
+    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, Holding, InFlight, Place, QueueId, SavedShard,
+    ShardMachine,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
@@ -171,7 +171,7 @@ impl ShardState {
         if !lead.awaited.is_empty() || lead.is_closing(id) || self.machine.is_gone(id) {
             return None;
         }
-        let attached = lead.attach(id, consumer_of(node, attachment), UnderWay::default());
+        let attached = lead.attach(id, consumer_of(node, attachment), InFlight::default());
         if !attached && lead.doubts_consumers_of(id, is_away) {
             return None;
         }

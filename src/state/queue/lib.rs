@@ -23,7 +23,7 @@
 //! | `dispatcher.rs`, `holdings.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
 //! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
 //! | `dispatcher/returned.rs` | which messages are ready again |
-//! | `window.rs` | [`Window`]: what may be under way to a consumer; [`UnderWay`]: what is |
+//! | `window.rs` | [`Window`]: what may be under way to a consumer; [`InFlight`]: what is |
 //! | `message.rs` | messages as bytes |
 //! | `routing.rs` | [`Exchange`]: from routing keys to queues |
 //!
@@ -64,7 +64,7 @@ pub use runs::{Place, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;
-pub use window::{UnderWay, Window};
+pub use window::{InFlight, Window};
 
 /// A queue's number in the catalogue; never used again for another.
 pub type QueueId = std::num::NonZeroU64;

@@ -18,13 +18,13 @@ pub struct Window {
 /// it is sent and when it comes, with the bytes that it has, and both take the first ones off in the order in which they
 /// were sent.
 #[derive(Debug, Default)]
-pub struct UnderWay {
+pub struct InFlight {
     /// Bytes of each delivery, the first first.
     deliveries: VecDeque<u64>,
     bytes: u64,
 }
 
-impl UnderWay {
+impl InFlight {
     /// As much as another one has: what a leader goes on from that did not send it. All bytes count as those of the first
     /// delivery, so that none of them are left behind it.
     #[must_use]
@@ -65,12 +65,12 @@ mod tests {
 
     #[test]
     fn what_another_leader_sent_leaves_no_bytes_behind_its_first_delivery() {
-        let mut under_way = UnderWay::of(Window { deliveries: 3, bytes: 500 });
+        let mut under_way = InFlight::of(Window { deliveries: 3, bytes: 500 });
         under_way.put(7);
         assert_eq!(under_way.all(), Window { deliveries: 4, bytes: 507 });
         assert_eq!(under_way.passed_on(1), 500);
         assert_eq!(under_way.passed_on(9), 7);
         assert_eq!(under_way.all(), Window::default());
-        assert_eq!(UnderWay::of(Window::default()).all(), Window::default());
+        assert_eq!(InFlight::of(Window::default()).all(), Window::default());
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     plan::{Extra, Plan},
     reach::Reach,
     restoring::restored,
-    throwing::UnderWay,
+    throwing::InFlight,
     world::{LOOK, World, lock},
 };
 
@@ -226,7 +226,7 @@ async fn break_things(
     let kinds: Vec<Fault> = (0..=chance.below(4)).filter_map(|_| chance.pick(of).copied()).collect();
     let mut kinds: Vec<Fault> = kinds.into_iter().chain(world.store.as_ref().map(|_| Fault::ArchiveAway)).collect();
     let faults = 2 + chance.below(7);
-    let mut under_way: Vec<UnderWay> = Vec::new();
+    let mut under_way: Vec<InFlight> = Vec::new();
     pass(world, chance.millis(200, 2000), &mut under_way, coverage).await?;
     if world.plan.outruns_bases {
         outrun_bases(world, coverage).await?;
@@ -270,7 +270,7 @@ async fn outrun_bases(world: &mut World, coverage: &mut Coverage) -> Result<(), 
 async fn pass(
     world: &mut World,
     time: Duration,
-    under_way: &mut Vec<UnderWay>,
+    under_way: &mut Vec<InFlight>,
     coverage: &mut Coverage,
 ) -> Result<(), Failure> {
     let until = Instant::now() + time;

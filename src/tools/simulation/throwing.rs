@@ -18,7 +18,7 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(8);
 const CLEANINGS: u32 = 30;
 
 /// What is under way, and ends by itself.
-pub(crate) struct UnderWay {
+pub(crate) struct InFlight {
     pub(crate) until: Instant,
     end: End,
 }
@@ -40,7 +40,7 @@ enum End {
 
 impl World {
     /// Throws a fault at the cluster.
-    pub(crate) async fn throw(&mut self, fault: Fault, coverage: &mut Coverage) -> Option<UnderWay> {
+    pub(crate) async fn throw(&mut self, fault: Fault, coverage: &mut Coverage) -> Option<InFlight> {
         let up = self.ordinals_up();
         let ordinal = *self.chance.pick(&up)?;
         let others: Vec<u32> = (0..).take(self.brokers.len()).filter(|other| *other != ordinal).collect();
@@ -328,7 +328,7 @@ impl World {
     }
 
     /// What was under way is over; gives what follows from that.
-    pub(crate) fn end_of(&mut self, under_way: UnderWay, coverage: &mut Coverage) -> Option<UnderWay> {
+    pub(crate) fn end_of(&mut self, under_way: InFlight, coverage: &mut Coverage) -> Option<InFlight> {
         match under_way.end {
             End::GoOn(ordinal) => {
                 self.story.tell(format_args!("broker {ordinal} goes on"));
@@ -403,7 +403,7 @@ impl World {
         self.brokers.iter().map(|broker| broker.torn).sum()
     }
 
-    fn cut_off(&mut self, ordinal: u32, others: &[u32], lasting: Duration, fault: Fault) -> Option<UnderWay> {
+    fn cut_off(&mut self, ordinal: u32, others: &[u32], lasting: Duration, fault: Fault) -> Option<InFlight> {
         let touched = self.links.touched();
         for other in others {
             self.links.cut(ordinal, *other);
@@ -468,6 +468,6 @@ fn clean_slowly(process: &Process, node: Node) {
     drop(process.spawn(clean));
 }
 
-fn ends(after: Duration, end: End) -> Option<UnderWay> {
-    Some(UnderWay { until: Instant::now() + after, end })
+fn ends(after: Duration, end: End) -> Option<InFlight> {
+    Some(InFlight { until: Instant::now() + after, end })
 }

@@ -281,7 +281,7 @@ fn a_big_message_comes_also_behind_small_ones_of_its_entry() {
 
     let (mut dispatcher, key) = (Dispatcher::default(), ConsumerKey { node: 1, consumer });
     let attached = Consumer { key, prefetch: None, window: WINDOW, priority: 0, exclusive: false };
-    assert!(dispatcher.attach(attached, UnderWay::default()));
+    assert!(dispatcher.attach(attached, InFlight::default()));
     let mut came = 0;
     while came < 6 {
         let mut handed = Vec::new();

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use ferrymq_queue::{ConsumerKey, UnderWay, Window};
+use ferrymq_queue::{ConsumerKey, InFlight, Window};
 use ferrymq_replication::NodeId;
 
 use super::{Lost, ShardState, consumer_of, find};
@@ -90,7 +90,7 @@ impl ShardState {
         }
         let under_way: HashMap<u64, Window> = claims.under_way.into_iter().collect();
         for attachment in claims.attachments {
-            let under_way = UnderWay::of(under_way.get(&attachment.consumer).copied().unwrap_or_default());
+            let under_way = InFlight::of(under_way.get(&attachment.consumer).copied().unwrap_or_default());
             let attached = find(&self.machine, attachment.queue)
                 .is_some_and(|(id, _)| lead.attach(id, consumer_of(node, &attachment), under_way));
             // Its queue is gone, or another one has it for itself: its client is told, and does not wait for nothing.

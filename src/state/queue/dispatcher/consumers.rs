@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::Dispatcher;
-use crate::{ConsumerKey, Holding, UnderWay, Window};
+use crate::{ConsumerKey, Holding, InFlight, Window};
 
 /// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
 const SPARE_RETURNS: u32 = 16;
@@ -36,7 +36,7 @@ pub(super) struct Attached {
     returns: u32,
     /// It is handed nothing until it is woken.
     is_resting: bool,
-    pub(super) under_way: UnderWay,
+    pub(super) under_way: InFlight,
     /// Who has a lower one was served longer ago, or waits for longer.
     pub(super) turn: u64,
 }
@@ -60,7 +60,7 @@ impl Dispatcher {
     /// # Errors
     ///
     /// `false` inside: it wants the queue for itself and is not alone, or another one has it so.
-    pub fn attach(&mut self, consumer: Consumer, under_way: UnderWay) -> bool {
+    pub fn attach(&mut self, consumer: Consumer, under_way: InFlight) -> bool {
         let key = consumer.key;
         // Whoever has it so is alone: one other tells of all.
         let other = self.consumers.values().find(|other| other.consumer.key != key);

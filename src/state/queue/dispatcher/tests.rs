@@ -1,7 +1,7 @@
 //! Hand-outs of a queue, as its leader makes them.
 
 use super::*;
-use crate::{Place, UnderWay, Window, fixture::processor_time};
+use crate::{InFlight, Place, Window, fixture::processor_time};
 
 const A: ConsumerKey = ConsumerKey { node: 1, consumer: 1 };
 const B: ConsumerKey = ConsumerKey { node: 2, consumer: 1 };
@@ -35,7 +35,7 @@ fn handed(dispatcher: &mut Dispatcher, queue: &Queue) -> Vec<(u64, u64)> {
 }
 
 fn attach(dispatcher: &mut Dispatcher, consumer: Consumer) {
-    assert!(dispatcher.attach(consumer, UnderWay::default()));
+    assert!(dispatcher.attach(consumer, InFlight::default()));
 }
 
 #[test]
@@ -332,7 +332,7 @@ fn what_a_lost_node_held_is_given_in_parts_that_cost_what_is_in_them() {
 fn an_exclusive_consumer_is_alone() {
     let mut dispatcher = Dispatcher::default();
     attach(&mut dispatcher, Consumer { exclusive: true, ..consumer(A, 1) });
-    assert!(!dispatcher.attach(consumer(B, 1), UnderWay::default()));
+    assert!(!dispatcher.attach(consumer(B, 1), InFlight::default()));
 }
 
 /// All of it is done with the shard locked.

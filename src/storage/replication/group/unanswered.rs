@@ -38,9 +38,9 @@ impl Drop for Counted {
 }
 
 /// A request that is given up goes on in a task of its own: it counts for as long as openraft has it.
-struct UnderWay<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+struct InFlight<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
-impl<T: Send + 'static> Drop for UnderWay<T> {
+impl<T: Send + 'static> Drop for InFlight<T> {
     fn drop(&mut self) {
         if let Some(rest) = self.0.take() {
             task::spawn(rest);
@@ -82,7 +82,7 @@ impl Unanswered {
                 drop(counted);
                 answer
             });
-            let mut under_way = UnderWay(None);
+            let mut under_way = InFlight(None);
             let answer = under_way.0.insert(answering).await;
             under_way.0 = None;
             answer
