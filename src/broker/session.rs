@@ -20,7 +20,7 @@ use ferrymq_core::{
     Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName, QueueState, Refusal,
     Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
 };
-use ferrymq_queue::{Holding, QueueId, decode_message};
+use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use futures::FutureExt as _;
 use tokio::{
     sync::{Semaphore, oneshot},
@@ -311,7 +311,7 @@ impl Session {
         self.see_own(&place).await?;
         let Some((got, memory)) = self.node.get(&place, self.number, &self.memory).await? else { return Ok(None) };
         let message = decode_message(got.bytes.into()).map_err(|error| unavailable(&error.to_string()))?;
-        let Holding { message: number, returns } = got.holding;
+        let Unsettled { message: number, returns } = got.holding;
         let id = DeliveryId { shard: place.shard, queue: place.id, message: number, returns, reader: None };
         let memory = Some(Arc::new(memory));
         let delivery = Delivery { id, redelivered: returns > 0, message, memory };

@@ -11,7 +11,7 @@ use std::{
 };
 
 use ferrymq_core::{ConsumerId, Delivery, Event, EventSender, Memory, Settlement, Share, Work};
-use ferrymq_queue::{Holding, InFlight, QueueId, Window};
+use ferrymq_queue::{InFlight, QueueId, Unsettled, Window};
 
 pub(crate) use self::late::Late;
 use self::late::{Awaited, delivery};
@@ -262,7 +262,7 @@ impl Consumers {
     }
 
     /// Removes a consumer; gives its shard and queue, and what it holds and was yet to come: that is to be returned.
-    pub(crate) fn remove(&self, consumer: u64) -> Option<(u32, u64, Vec<Holding>)> {
+    pub(crate) fn remove(&self, consumer: u64) -> Option<(u32, u64, Vec<Unsettled>)> {
         let mut state = self.state();
         let entry = state.remove(consumer)?;
         let (shard, queue) = (entry.shard, entry.attachment.queue);
@@ -310,7 +310,7 @@ impl Consumers {
         consumer: u64,
         queue: QueueId,
         mut messages: Handed,
-    ) -> (Vec<Holding>, Option<Late>) {
+    ) -> (Vec<Unsettled>, Option<Late>) {
         apart(&mut messages);
         let mut state = self.state();
         // From a leader that another one has followed: that one does not know of it, and hands it out itself.
@@ -366,7 +366,7 @@ impl Consumers {
 
     /// A get took a message from the leader of this term. Gives false where another one has followed that, which does not
     /// know of it, or where somebody else has got the message since: then nothing was taken.
-    pub(crate) fn took(&self, number: u64, term: u64, queue: QueueId, holding: Holding, session: u64) -> bool {
+    pub(crate) fn took(&self, number: u64, term: u64, queue: QueueId, holding: Unsettled, session: u64) -> bool {
         let mut state = self.state();
         let Some(shard) = state.getting.get(&number).copied() else { return false };
         if state.is_over(shard, term) || state.holds.came_again((shard, queue), holding) {
@@ -388,9 +388,9 @@ impl Consumers {
         &self,
         session: u64,
         from: (u32, QueueId),
-        handed: impl Iterator<Item = Holding>,
+        handed: impl Iterator<Item = Unsettled>,
         settlement: Settlement,
-    ) -> Option<(Vec<u64>, Vec<Holding>)> {
+    ) -> Option<(Vec<u64>, Vec<Unsettled>)> {
         let mut state = self.state();
         let messages = state.holds.still_held(session, from, handed, settlement)?;
         let held = state.holds.settling(from.1, &messages, settlement);
@@ -398,14 +398,14 @@ impl Consumers {
     }
 
     /// A session gives back those of these messages that no other one has got since. Gives them, as they were held.
-    pub(crate) fn giving_back(&self, session: u64, from: (u32, QueueId), messages: &[u64]) -> Option<Vec<Holding>> {
+    pub(crate) fn giving_back(&self, session: u64, from: (u32, QueueId), messages: &[u64]) -> Option<Vec<Unsettled>> {
         let mut state = self.state();
         let own = state.holds.with_session(session, from, messages)?;
         Some(state.holds.settling(from.1, &own, Settlement::Requeue))
     }
 
     /// These messages are settled. One that came again meanwhile is held anew, and stays so.
-    pub(crate) fn release(&self, queue: QueueId, messages: &[Holding]) {
+    pub(crate) fn release(&self, queue: QueueId, messages: &[Unsettled]) {
         self.state().holds.release(queue, messages);
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use ferrymq_core::{Settlement, is_mostly_empty};
-use ferrymq_queue::{Holding, QueueId};
+use ferrymq_queue::{QueueId, Unsettled};
 
 use crate::link::{CLAIMED_TOGETHER, Claimed, HeldBy};
 
@@ -77,8 +77,8 @@ struct Hold {
 }
 
 impl Hold {
-    fn holding(&self, message: u64) -> Holding {
-        Holding { message, returns: self.returns }
+    fn holding(&self, message: u64) -> Unsettled {
+        Unsettled { message, returns: self.returns }
     }
 }
 
@@ -95,7 +95,7 @@ impl Held {
         self.messages.get(&message).is_some_and(|hold| hold.session == session)
     }
 
-    fn has_as_handed(&self, session: u64, Holding { message, returns }: Holding) -> bool {
+    fn has_as_handed(&self, session: u64, Unsettled { message, returns }: Unsettled) -> bool {
         self.messages.get(&message).is_some_and(|hold| hold.session == session && hold.returns == returns)
     }
 }
@@ -106,7 +106,7 @@ impl Holds {
     pub(super) fn hold(
         &mut self,
         (shard, queue): (u32, QueueId),
-        messages: impl Iterator<Item = Holding> + Clone,
+        messages: impl Iterator<Item = Unsettled> + Clone,
         consumer: u64,
         session: u64,
     ) {
@@ -120,7 +120,7 @@ impl Holds {
         }
         // What nobody takes is on its way back as it comes.
         let settling = (session == NOBODY).then_some(Settlement::Requeue);
-        for Holding { message, returns } in messages.clone() {
+        for Unsettled { message, returns } in messages.clone() {
             let new = Hold { consumer, session, returns, settling };
             let hold = held.messages.entry(message).or_insert(new);
             if hold.returns <= returns {
@@ -131,7 +131,7 @@ impl Holds {
             return;
         }
         let taken = sessions.entry(session).or_default();
-        for Holding { message, .. } in messages {
+        for Unsettled { message, .. } in messages {
             taken.add((queue, message), |queue, message| {
                 queues.get(&queue).is_some_and(|held| held.has(session, message))
             });
@@ -161,7 +161,7 @@ impl Holds {
     }
 
     /// These messages are being settled. Gives those that are held, as they are: [`Self::release`] takes these.
-    pub(super) fn settling(&mut self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Holding> {
+    pub(super) fn settling(&mut self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Unsettled> {
         let Some(held) = self.queues.get_mut(&queue) else { return Vec::new() };
         let mut holdings = Vec::with_capacity(messages.len());
         for message in messages {
@@ -175,11 +175,11 @@ impl Holds {
 
     /// These messages are settled. One that came again meanwhile is held anew, and stays so until its own settlement has
     /// taken effect: a new leader would hand it out once more.
-    pub(super) fn release(&mut self, queue: QueueId, messages: &[Holding]) {
+    pub(super) fn release(&mut self, queue: QueueId, messages: &[Unsettled]) {
         let Some(held) = self.queues.get_mut(&queue) else { return };
         // What is settled together is of one session.
         let mut session = NOBODY;
-        for Holding { message, returns } in messages {
+        for Unsettled { message, returns } in messages {
             let hold = held.messages.get(message);
             if let Some(hold) = hold.filter(|hold| hold.settling.is_some() && hold.returns == *returns) {
                 session = hold.session;
@@ -219,7 +219,7 @@ impl Holds {
         &self,
         session: u64,
         (shard, queue): (u32, QueueId),
-        handed: impl Iterator<Item = Holding>,
+        handed: impl Iterator<Item = Unsettled>,
         settlement: Settlement,
     ) -> Option<Vec<u64>> {
         if self.is_of_another_shard((shard, queue)) {
@@ -254,13 +254,13 @@ impl Holds {
     }
 
     /// Whether a consumer holds a message as it was handed out, and does not settle it.
-    pub(super) fn is_with(&self, consumer: u64, queue: QueueId, holding: Holding) -> bool {
+    pub(super) fn is_with(&self, consumer: u64, queue: QueueId, holding: Unsettled) -> bool {
         let hold = self.queues.get(&queue).and_then(|held| held.messages.get(&holding.message));
         hold.is_some_and(|hold| hold.consumer == consumer && hold.returns == holding.returns && hold.settling.is_none())
     }
 
     /// Whether a message is held that was taken back and handed out again since it was handed out like this.
-    pub(super) fn came_again(&self, (shard, queue): (u32, QueueId), holding: Holding) -> bool {
+    pub(super) fn came_again(&self, (shard, queue): (u32, QueueId), holding: Unsettled) -> bool {
         let held = self.queues.get(&queue).filter(|held| held.shard == shard);
         held.and_then(|held| held.messages.get(&holding.message)).is_some_and(|hold| hold.returns > holding.returns)
     }
@@ -304,8 +304,8 @@ mod tests {
 
     const QUEUE: QueueId = QueueId::MIN;
 
-    fn holding(message: u64) -> Holding {
-        Holding { message, returns: 0 }
+    fn holding(message: u64) -> Unsettled {
+        Unsettled { message, returns: 0 }
     }
 
     /// How long it takes to end a session that holds one message where another one holds so many.
@@ -384,7 +384,7 @@ mod tests {
     fn an_acknowledgement_counts_though_another_session_got_the_message_and_gave_it_back() {
         let mut holds = Holds::default();
         holds.hold((1, QUEUE), once(holding(1)), 7, 1);
-        holds.hold((1, QUEUE), once(Holding { message: 1, returns: 1 }), 8, 2);
+        holds.hold((1, QUEUE), once(Unsettled { message: 1, returns: 1 }), 8, 2);
         let given_back = holds.settling(QUEUE, &[1], Settlement::Requeue);
         holds.release(QUEUE, &given_back);
         assert_eq!(holds.still_held(1, (1, QUEUE), once(holding(1)), Settlement::Accept), Some(vec![1]));
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn a_message_that_came_again_is_claimed_until_its_own_settlement_has_taken_effect() {
         for settlement in [Settlement::Accept, Settlement::Requeue, Settlement::Discard] {
-            let (mut holds, again) = (Holds::default(), Holding { message: 1, returns: 1 });
+            let (mut holds, again) = (Holds::default(), Unsettled { message: 1, returns: 1 });
             holds.hold((1, QUEUE), once(holding(1)), 7, 1);
             let first = holds.settling(QUEUE, &[1], Settlement::Requeue);
             holds.hold((1, QUEUE), once(again), 7, 1);

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_core::{Confirmation, Event, EventSender, Message, Tag, VirtualHostName};
-use ferrymq_queue::{Holding, OpenedEntry, QueueId, decode_message};
+use ferrymq_queue::{OpenedEntry, QueueId, Unsettled, decode_message};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Consumers;
@@ -58,7 +58,7 @@ pub(crate) enum Waiter {
     /// these may be the one that keeps it for long.
     PublishedToOneOf { queue: QueueId, several: Arc<Several>, is_first: bool },
     /// Whoever settled: these messages are settled, and no longer held as they were then.
-    Settled { queue: QueueId, messages: Vec<Holding> },
+    Settled { queue: QueueId, messages: Vec<Unsettled> },
     /// Whoever waits for it.
     Done(oneshot::Sender<()>),
 }

@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::LogPosition;
-use ferrymq_queue::{ConsumerKey, Holding, Outcome, QueueId, Request, Window};
+use ferrymq_queue::{ConsumerKey, Outcome, QueueId, Request, Unsettled, Window};
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -204,7 +204,7 @@ pub(crate) struct QueueCounts {
 pub(crate) struct GetReply {
     /// The leader's term.
     pub(crate) term: u64,
-    pub(crate) holding: Holding,
+    pub(crate) holding: Unsettled,
     pub(crate) bytes: Vec<u8>,
     pub(crate) remaining: u64,
 }
@@ -258,7 +258,7 @@ pub(crate) type HeldBy = (u64, u64, Vec<Claimed>);
 /// A message that a consumer holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claimed {
-    pub(crate) holding: Holding,
+    pub(crate) holding: Unsettled,
     /// The consumer gave it back since, and it is not known whether it is back.
     pub(crate) given_back: bool,
 }
@@ -346,7 +346,7 @@ pub(crate) enum Tell {
     /// A request for a shard that you lead.
     Submit { shard: u32, request: Request },
     /// Messages for a consumer of yours.
-    Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Vec<(Holding, Bytes)> },
+    Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Vec<(Unsettled, Bytes)> },
     /// The rest.
     Notice(Notice),
 }
@@ -407,7 +407,7 @@ impl Tell {
                 let queue = QueueId::new(from.u64("queue")?).ok_or(Malformed::Unknown { field: "queue", value: 0 })?;
                 let mut messages = Vec::new();
                 while !from.is_empty() {
-                    let holding = Holding { message: from.u64("number")?, returns: from.u32("returns")? };
+                    let holding = Unsettled { message: from.u64("number")?, returns: from.u32("returns")? };
                     messages.push((holding, from.bytes("message")?));
                 }
                 Ok(Self::Deliver { shard, term, to, queue, messages })
@@ -442,7 +442,7 @@ mod tests {
 
     #[test]
     fn what_is_held_goes_in_frames_that_are_not_large() {
-        let claimed = Claimed { holding: Holding { message: u64::MAX, returns: 0 }, given_back: false };
+        let claimed = Claimed { holding: Unsettled { message: u64::MAX, returns: 0 }, given_back: false };
         let held = |consumer, messages| (1, consumer, vec![claimed; messages]);
         let all = [held(1, CLAIMED_TOGETHER), held(1, 5), held(2, CLAIMED_TOGETHER - 5), held(3, 1), held(4, 1)];
         let mut claims = Claims { held: all.to_vec(), ..Claims::default() };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrymq_core::{Confirmation, DeliveryId, Memory, Refusal, Settlement, Share, Work};
-use ferrymq_queue::{CommandWriter, ConsumerKey, Holding, Outcome, QueueId, Request};
+use ferrymq_queue::{CommandWriter, ConsumerKey, Outcome, QueueId, Request, Unsettled};
 use ferrymq_replication::{NodeId, ProposeError};
 use tokio::{
     sync::oneshot,
@@ -285,14 +285,14 @@ impl Inner {
 
     /// Gives back what came for a consumer that is gone. The shard may be locked, so this waits for no turn to tell leaders:
     /// that it goes back was noted as it came.
-    pub(super) fn give_back(&self, shard: u32, queue: QueueId, held: &[Holding]) {
+    pub(super) fn give_back(&self, shard: u32, queue: QueueId, held: &[Unsettled]) {
         self.put(shard, Some(Waiter::Settled { queue, messages: held.to_vec() }), |commands| {
             commands.requeue(queue, self.id(), held);
         });
     }
 
     fn settle_together(&self, session: u64, (shard, queue): (u32, QueueId), ids: &[DeliveryId], how: Settlement) {
-        let handed = ids.iter().map(|id| Holding { message: id.message, returns: id.returns });
+        let handed = ids.iter().map(|id| Unsettled { message: id.message, returns: id.returns });
         let Some((messages, held)) = self.consumers().settling(session, (shard, queue), handed, how) else { return };
         tracing::trace!(node = self.id(), shard, queue = queue.get(), ?messages, settlement = ?how, "settles");
         #[cfg(feature = "simulation")]

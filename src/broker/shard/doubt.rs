@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use ferrymq_queue::{ConsumerKey, Dispatcher, Holding, QueueId};
+use ferrymq_queue::{ConsumerKey, Dispatcher, QueueId, Unsettled};
 
 use crate::link::Claims;
 
@@ -42,12 +42,12 @@ pub(super) fn missing(
     node: u64,
     getting: &[u64],
     dispatchers: &HashMap<QueueId, Dispatcher>,
-) -> BTreeMap<QueueId, Vec<Holding>> {
+) -> BTreeMap<QueueId, Vec<Unsettled>> {
     let getting: HashSet<u64> = getting.iter().copied().collect();
     let mut missing = BTreeMap::new();
     for (queue, dispatcher) in dispatchers {
         let doubted = dispatcher.doubted_on(node).filter(|(_, key)| !getting.contains(&key.consumer));
-        let mut held: Vec<Holding> = doubted.map(|(holding, _)| holding).collect();
+        let mut held: Vec<Unsettled> = doubted.map(|(holding, _)| holding).collect();
         if !held.is_empty() {
             held.sort_unstable();
             missing.insert(*queue, held);

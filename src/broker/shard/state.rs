@@ -12,8 +12,8 @@ use std::{
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, Holding, InFlight, Place, QueueId, SavedShard,
-    ShardMachine,
+    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, Place, QueueId, SavedShard, ShardMachine,
+    Unsettled,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Messages as they are handed out, each encoded.
-pub(crate) type Handed = Vec<(Holding, Bytes)>;
+pub(crate) type Handed = Vec<(Unsettled, Bytes)>;
 
 /// Where a leader's effects go. Called with the shard locked: must not wait, nor come back to the shard.
 pub(crate) trait Outlet: Send + Sync + 'static {
@@ -48,7 +48,7 @@ pub(crate) trait Outlet: Send + Sync + 'static {
 pub(crate) struct Lost {
     pub(crate) node: NodeId,
     pub(crate) term: u64,
-    pub(crate) held: Vec<(QueueId, Vec<Holding>)>,
+    pub(crate) held: Vec<(QueueId, Vec<Unsettled>)>,
 }
 
 /// Whether a queue may be deleted, as far as its leader can tell.

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ferrymq_core::Message;
 use ferrymq_wire::{Malformed, Reader, Write};
 
-use crate::{Holding, Numbers, QueueId, message, opened::Commands};
+use crate::{Numbers, QueueId, Unsettled, message, opened::Commands};
 
 const ENQUEUE: u8 = 1;
 const ACCEPT: u8 = 2;
@@ -350,16 +350,16 @@ impl CommandWriter {
     }
 
     /// These messages, which consumers of this node held, go back to their places.
-    pub fn requeue(&mut self, queue: QueueId, node: u64, held: &[Holding]) {
+    pub fn requeue(&mut self, queue: QueueId, node: u64, held: &[Unsettled]) {
         self.back(queue, node, held, None);
     }
 
     /// These messages, which a node has lost, go back to their places: so says the leader of a term, from 1.
-    pub fn take_back(&mut self, queue: QueueId, node: u64, held: &[Holding], term: u64) {
+    pub fn take_back(&mut self, queue: QueueId, node: u64, held: &[Unsettled], term: u64) {
         self.back(queue, node, held, Some(term));
     }
 
-    fn back(&mut self, queue: QueueId, node: u64, held: &[Holding], term: Option<u64>) {
+    fn back(&mut self, queue: QueueId, node: u64, held: &[Unsettled], term: Option<u64>) {
         for alike in held.chunk_by(|one, next| one.returns == next.returns) {
             self.head(REQUEUE, queue);
             self.out.write_u64(node);
@@ -493,8 +493,8 @@ mod tests {
         let mut writer = CommandWriter::default();
         writer.create(queue);
         writer.accept(queue, &[1, 2, 3]);
-        writer.requeue(queue, 1, &[Holding { message: 4, returns: 2 }]);
-        writer.take_back(queue, 3, &[Holding { message: 5, returns: 0 }], 8);
+        writer.requeue(queue, 1, &[Unsettled { message: 4, returns: 2 }]);
+        writer.take_back(queue, 3, &[Unsettled { message: 5, returns: 0 }], 8);
         writer.purge(queue, 9, &[4, 6]);
         writer.trim(queue, 7);
         writer.delete(queue);

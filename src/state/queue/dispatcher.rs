@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 pub use self::consumers::Consumer;
 use self::{consumers::Attached, returned::Returned};
-use crate::{ConsumerKey, Holding, Place, Queue, holdings::Holdings};
+use crate::{ConsumerKey, Place, Queue, Unsettled, unsettled::UnsettledMessages};
 
 /// Holds what is not to be handed out.
 const NOBODY: ConsumerKey = ConsumerKey { node: 0, consumer: 0 };
@@ -27,7 +27,7 @@ pub struct Dispatched {
     /// Who gets it.
     pub to: ConsumerKey,
     /// What it gets.
-    pub holding: Holding,
+    pub holding: Unsettled,
     /// The message, encoded.
     pub message: Bytes,
 }
@@ -48,7 +48,7 @@ pub struct Dispatcher {
     cursor: u64,
     /// Messages before the cursor that are ready again.
     returned: Returned,
-    holdings: Holdings,
+    holdings: UnsettledMessages,
     consumers: BTreeMap<ConsumerKey, Attached>,
     /// Consumers that have room: by priority, the highest first; among equals, whoever was served longest ago first.
     with_room: BTreeMap<(Reverse<i32>, u64), ConsumerKey>,
@@ -67,7 +67,7 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// A consumer says that it holds a message, or that it has given it back and does not know whether it is back. Leaves
     /// alone what another one holds.
-    pub fn claim(&mut self, queue: &Queue, key: ConsumerKey, holding: Holding, given_back: bool) {
+    pub fn claim(&mut self, queue: &Queue, key: ConsumerKey, holding: Unsettled, given_back: bool) {
         // Returns are counted no further, so nothing tells whether it is back, or was handed out again. If it is, nobody would
         // end this hold; if it is not, it comes once too often at worst.
         if given_back && holding.returns == u32::MAX {
@@ -110,25 +110,25 @@ impl Dispatcher {
     /// Passes over a message that is nowhere, so that those behind it are handed out: it counts as held for as long as this
     /// leader leads.
     pub fn pass_over(&mut self, message: u64) {
-        self.hold(Holding { message, returns: 0 }, NOBODY);
+        self.hold(Unsettled { message, returns: 0 }, NOBODY);
     }
 
     /// What an earlier leader must have handed out, as something behind it is held or has gone, and what nobody holds who was
     /// asked. It is held by node 0 until it is returned for that: so it is marked when it comes again. At most so many.
-    pub fn orphans(&mut self, queue: &Queue, most: usize) -> Vec<Holding> {
+    pub fn orphans(&mut self, queue: &Queue, most: usize) -> Vec<Unsettled> {
         let passed = self.holdings.messages().fold(queue.passed(), u64::max);
         let below = std::iter::successors(queue.next(0), |message| queue.next(message + 1)).take(most);
         let orphans = below.take_while(|message| *message < passed).filter(|message| {
             // What came back already is marked.
             !self.holdings.has(*message) && queue.returns(*message) == 0
         });
-        let orphans: Vec<Holding> = orphans.map(|message| Holding { message, returns: 0 }).collect();
+        let orphans: Vec<Unsettled> = orphans.map(|message| Unsettled { message, returns: 0 }).collect();
         orphans.iter().for_each(|holding| self.hold(*holding, NOBODY));
         orphans
     }
 
     /// Takes one message for a get.
-    pub fn take(&mut self, queue: &Queue, key: ConsumerKey) -> Option<Holding> {
+    pub fn take(&mut self, queue: &Queue, key: ConsumerKey) -> Option<Unsettled> {
         let (message, _) = self.next_ready(queue)?;
         let holding = queue.holding(message)?;
         self.hold(holding, key);
@@ -137,12 +137,12 @@ impl Dispatcher {
 
     /// What this get took already, where it asks again.
     #[must_use]
-    pub fn taken(&self, key: ConsumerKey) -> Option<Holding> {
+    pub fn taken(&self, key: ConsumerKey) -> Option<Unsettled> {
         self.holdings.first(key)
     }
 
     /// What consumers of a node hold.
-    pub fn held_on(&self, node: u64) -> impl Iterator<Item = (Holding, ConsumerKey)> {
+    pub fn held_on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         self.holdings.on(node)
     }
 
@@ -152,7 +152,7 @@ impl Dispatcher {
     }
 
     /// What is in doubt still of what consumers of a node hold.
-    pub fn doubted_on(&self, node: u64) -> impl Iterator<Item = (Holding, ConsumerKey)> {
+    pub fn doubted_on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         self.holdings.doubted(node)
     }
 
@@ -191,7 +191,7 @@ impl Dispatcher {
 
     /// A message that a node's consumer held was returned. It is ready again, and stays where it is if it was handed out
     /// since. Gives whether it is ready.
-    pub fn returned(&mut self, holding: Holding, node: u64) -> bool {
+    pub fn returned(&mut self, holding: Unsettled, node: u64) -> bool {
         let message = holding.message;
         if self.who_returns(holding, node).is_none() {
             return false;
@@ -205,19 +205,19 @@ impl Dispatcher {
 
     /// Who held a message is gone, and the leader is to return it; it is held until then. Gives false where it is being
     /// returned already, or held otherwise.
-    pub fn holder_gone(&mut self, holding: Holding) -> bool {
+    pub fn holder_gone(&mut self, holding: Unsettled) -> bool {
         self.holdings.lose(holding)
     }
 
     /// A node is gone: so are its consumers. Gives what they held and is to be returned, so many messages at most; it stays held
     /// until then, and the next call gives others.
-    pub fn node_gone(&mut self, node: u64, most: usize) -> Vec<Holding> {
+    pub fn node_gone(&mut self, node: u64, most: usize) -> Vec<Unsettled> {
         let all = [0, u64::MAX].map(|consumer| ConsumerKey { node, consumer });
         let attached: Vec<ConsumerKey> = self.consumers.range(all[0]..=all[1]).map(|(key, _)| *key).collect();
         for key in attached {
             self.detach(key);
         }
-        let mut held: Vec<Holding> = self.held_on(node).map(|(holding, _)| holding).take(most).collect();
+        let mut held: Vec<Unsettled> = self.held_on(node).map(|(holding, _)| holding).take(most).collect();
         held.sort_unstable();
         held.retain(|holding| self.holder_gone(*holding));
         held
@@ -241,7 +241,7 @@ impl Dispatcher {
     }
 
     /// Somebody holds a message that was ready.
-    fn hold(&mut self, holding: Holding, key: ConsumerKey) {
+    fn hold(&mut self, holding: Unsettled, key: ConsumerKey) {
         self.returned.remove(holding.message);
         if holding.message == self.cursor {
             self.cursor += 1;
@@ -251,7 +251,7 @@ impl Dispatcher {
     }
 
     /// Who holds a message that a node returns; nobody where it was handed out since.
-    fn who_returns(&self, holding: Holding, node: u64) -> Option<ConsumerKey> {
+    fn who_returns(&self, holding: Unsettled, node: u64) -> Option<ConsumerKey> {
         let holder = self.holdings.holder(holding.message)?;
         // The answer to a get may come to a node after it has claimed the message as it got it earlier.
         (holder.key.node == node && holder.returns <= holding.returns).then_some(holder.key)

@@ -20,7 +20,7 @@
 //! | `entries.rs`, `opened.rs` | which entries of the log are needed; [`OpenedEntry`]: the messages in one |
 //! | `numbers.rs` | [`Numbers`] of messages, as ranges |
 //! | `deduplication.rs` | each node's requests are taken once, and in order |
-//! | `dispatcher.rs`, `holdings.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
+//! | `dispatcher.rs`, `unsettled.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
 //! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
 //! | `dispatcher/returned.rs` | which messages are ready again |
 //! | `window.rs` | [`Window`]: what may be under way to a consumer; [`InFlight`]: what is |
@@ -36,7 +36,6 @@ mod entries;
 #[cfg(test)]
 mod fixture;
 mod gone;
-mod holdings;
 mod message;
 mod numbers;
 mod open_pages;
@@ -48,13 +47,13 @@ mod runs;
 mod saved;
 mod shard;
 mod stored;
+mod unsettled;
 mod window;
 
 pub use command::{
     Command, CommandWriter, DeleteIf, Outcome, Request, decode_outcomes, encode_request, only_published,
 };
 pub use dispatcher::{Consumer, Dispatched, Dispatcher, Wanted};
-pub use holdings::{ConsumerKey, Holding};
 pub use message::{decode as decode_message, encode as encode_message};
 pub use numbers::Numbers;
 pub use opened::OpenedEntry;
@@ -64,6 +63,7 @@ pub use runs::{Place, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;
+pub use unsettled::{ConsumerKey, Unsettled};
 pub use window::{InFlight, Window};
 
 /// A queue's number in the catalogue; never used again for another.

@@ -11,7 +11,7 @@ use ferrymq_pages::PageStore;
 use ferrymq_wire::{Fields, Malformed, Reader};
 
 use crate::{
-    Command, DeleteIf, Holding, Numbers, OpenedEntry, Outcome, Queue, QueueId,
+    Command, DeleteIf, Numbers, OpenedEntry, Outcome, Queue, QueueId, Unsettled,
     command::{decode_request, encode_outcomes},
     deduplication::{Deduplication, Turn},
     entries::Entries,
@@ -67,7 +67,7 @@ pub enum Effect {
         /// The queue.
         queue: QueueId,
         /// What came back, as it was held.
-        holding: Holding,
+        holding: Unsettled,
         /// The node whose consumer held it.
         node: u64,
     },
@@ -291,7 +291,11 @@ impl ShardMachine {
                 each(&messages, stored, |stored, message| {
                     let is_there = stored.count_return(message, returns);
                     if is_there {
-                        effects.happened.push(Effect::Returned { queue, holding: Holding { message, returns }, node });
+                        effects.happened.push(Effect::Returned {
+                            queue,
+                            holding: Unsettled { message, returns },
+                            node,
+                        });
                     }
                     is_there
                 });

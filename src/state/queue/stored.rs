@@ -7,7 +7,7 @@ use ferrymq_pages::PageStore;
 use ferrymq_wire::{Fields, Malformed};
 
 use crate::{
-    Holding,
+    Unsettled,
     returns::Returns,
     runs::{Place, Runs},
     saved::Pieces,
@@ -72,9 +72,9 @@ impl Queue {
 
     /// A message as it is handed out now. None where a page is lost that may have said that it came back: it would not be
     /// marked. The process ends for that, and the next leader hands it out.
-    pub(crate) fn holding(&self, message: u64) -> Option<Holding> {
+    pub(crate) fn holding(&self, message: u64) -> Option<Unsettled> {
         let returns = self.returns(message);
-        (returns > 0 || !self.returns.is_broken()).then_some(Holding { message, returns })
+        (returns > 0 || !self.returns.is_broken()).then_some(Unsettled { message, returns })
     }
 
     /// The last message that has left the queue other than with all before it, as far as is known: those before it that are

@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeKind, ExchangeName, MAX_NAME_BYTES, Message, Properties, RoutingKey};
 use ferrymq_journal::Disk as _;
 use ferrymq_queue::{
-    CommandWriter, Effects, EntryMetadata, Exchange, Holding, OpenedEntry, QueueId, Request, ShardMachine, begin_anew,
-    decode_message, decode_outcomes, encode_message, encode_request,
+    CommandWriter, Effects, EntryMetadata, Exchange, OpenedEntry, QueueId, Request, ShardMachine, Unsettled,
+    begin_anew, decode_message, decode_outcomes, encode_message, encode_request,
 };
 use ferrymq_replication::StateReader;
 use ferrymq_testkit::SimulatedDisk;
@@ -51,7 +51,7 @@ pub(crate) fn logs() -> Vec<Vec<u8>> {
     };
     let writes: [&dyn Fn(&mut CommandWriter); 7] = [
         &|commands| (0..3).for_each(|_| commands.enqueue(QUEUE, &message)),
-        &|commands| commands.requeue(QUEUE, 1, &[Holding { message: 2, returns: 0 }]),
+        &|commands| commands.requeue(QUEUE, 1, &[Unsettled { message: 2, returns: 0 }]),
         &|commands| commands.accept(QUEUE, &[1]),
         &|commands| commands.enqueue(QUEUE, &message),
         &|commands| commands.purge(QUEUE, 3, &[2]),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ferrymq_core::{Delivery, DeliveryId, Settlement, Share, Work};
-use ferrymq_queue::{Holding, QueueId, decode_message};
+use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use tokio::sync::oneshot;
 
 use super::{Consumers, Entry, State, apart};
@@ -17,7 +17,7 @@ use super::{Consumers, Entry, State, apart};
 /// What a consumer is to get later.
 #[derive(Debug)]
 pub(super) struct Awaited {
-    pub(super) holding: Holding,
+    pub(super) holding: Unsettled,
     /// Dropped with it: whoever brings the message hears of that.
     _told: oneshot::Sender<()>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Awaited {
 #[derive(Debug)]
 pub(crate) struct Late {
     pub(crate) consumer: u64,
-    pub(crate) holding: Holding,
+    pub(crate) holding: Unsettled,
     pub(crate) bytes: u64,
     /// There is nothing in it yet.
     pub(crate) memory: Share,
@@ -45,7 +45,7 @@ impl Entry {
     }
 
     /// The consumer gets a message later.
-    pub(super) fn put_off(&mut self, consumer: u64, holding: Holding, bytes: u64, memory: Share) -> Late {
+    pub(super) fn put_off(&mut self, consumer: u64, holding: Unsettled, bytes: u64, memory: Share) -> Late {
         let (told, gone) = oneshot::channel();
         self.late = Some(Awaited { holding, _told: told });
         Late { consumer, holding, bytes, memory, gone }
@@ -55,7 +55,7 @@ impl Entry {
 impl State {
     /// A consumer is gone, and its client cannot settle what it never got. Gives what is to be returned: what was put off, and
     /// what came behind it.
-    pub(super) fn never_got(&mut self, consumer: u64, queue: QueueId, put_off: Holding) -> Vec<Holding> {
+    pub(super) fn never_got(&mut self, consumer: u64, queue: QueueId, put_off: Unsettled) -> Vec<Unsettled> {
         let behind = self.behind.remove(&consumer).unwrap_or_default();
         let all = std::iter::once(put_off).chain(behind.into_iter().map(|(held, _)| held));
         // It may have come again meanwhile, as its leader took it for lost.
@@ -74,10 +74,10 @@ impl Consumers {
     pub(crate) fn deliver_late(
         &self,
         consumer: u64,
-        (queue, holding): (QueueId, Holding),
+        (queue, holding): (QueueId, Unsettled),
         message: Option<Bytes>,
         memory: Share,
-    ) -> Result<(), Vec<Holding>> {
+    ) -> Result<(), Vec<Unsettled>> {
         let mut message = message.map(|bytes| ((), bytes));
         apart(message.as_mut_slice());
         let mut state = self.state();
@@ -114,7 +114,7 @@ impl Consumers {
 /// A message, as its consumer gets it; nothing where it cannot be read.
 pub(super) fn delivery(
     (shard, queue): (u32, QueueId),
-    holding: Holding,
+    holding: Unsettled,
     bytes: Bytes,
     memory: Option<Arc<Share>>,
 ) -> Option<Delivery> {
@@ -181,7 +181,7 @@ mod tests {
                 memory: memory.clone(),
             };
             let consumer = consumers.add(new).consumer;
-            let holding = Holding { message, returns: 0 };
+            let holding = Unsettled { message, returns: 0 };
             let (back, late) = consumers.deliver(1, 1, consumer, queue, vec![(holding, large())]);
             assert!(back.is_empty() && told.try_recv().is_err());
             late.unwrap()
@@ -198,7 +198,7 @@ mod tests {
         assert!(deliveries[0].memory.is_some() && told.try_recv().is_err());
     }
 
-    const FIRST: Holding = Holding { message: 1, returns: 0 };
+    const FIRST: Unsettled = Unsettled { message: 1, returns: 0 };
 
     /// A consumer that has no memory for large messages, as long as what others have is kept.
     fn without_memory(consumers: &Consumers) -> (u64, Share) {
@@ -234,7 +234,7 @@ mod tests {
         let (consumer, _others) = without_memory(&consumers);
         assert!(consumers.deliver(1, 1, consumer, queue, vec![(FIRST, large())]).1.is_some());
         // Its leader took it for lost.
-        assert!(consumers.took(consumers.get_begins(1), 1, queue, Holding { returns: 1, ..FIRST }, 2));
+        assert!(consumers.took(consumers.get_begins(1), 1, queue, Unsettled { returns: 1, ..FIRST }, 2));
         assert_eq!(consumers.remove(consumer), Some((1, queue.get(), Vec::new())));
     }
 
@@ -243,7 +243,7 @@ mod tests {
     fn nothing_is_granted_before_what_was_put_off_has_come() {
         let (consumers, queue) = (Consumers::default(), QueueId::MIN);
         let (consumer, _others) = without_memory(&consumers);
-        let second = Holding { message: 2, returns: 0 };
+        let second = Unsettled { message: 2, returns: 0 };
         let handed = vec![(FIRST, encoded(512 << 10)), (second, large())];
         let late = consumers.deliver(1, 1, consumer, queue, handed).1.unwrap();
         assert_eq!(consumers.passed_on(consumer, 1), None);
@@ -259,7 +259,8 @@ mod tests {
         let (events, mut told) = events();
         consumers.state().consumers.get_mut(&consumer).unwrap().events = events;
         let late = consumers.deliver(1, 1, consumer, queue, vec![(FIRST, large())]).1.unwrap();
-        let behind = vec![(Holding { message: 2, ..FIRST }, encoded(1)), (Holding { message: 3, ..FIRST }, large())];
+        let behind =
+            vec![(Unsettled { message: 2, ..FIRST }, encoded(1)), (Unsettled { message: 3, ..FIRST }, large())];
         assert!(consumers.deliver(1, 1, consumer, queue, behind).1.is_none());
         assert_eq!(consumers.deliver_late(consumer, (queue, FIRST), Some(large()), late.memory), Ok(()));
         let mut came = Vec::new();
@@ -275,7 +276,7 @@ mod tests {
         for is_cancelled in [true, false] {
             let (consumers, queue) = (Consumers::default(), QueueId::MIN);
             let (consumer, _others) = without_memory(&consumers);
-            let second = Holding { message: 2, ..FIRST };
+            let second = Unsettled { message: 2, ..FIRST };
             let late =
                 consumers.deliver(1, 1, consumer, queue, vec![(FIRST, large()), (second, encoded(1))]).1.unwrap();
             let back = if is_cancelled {

@@ -13,8 +13,8 @@ use crate::link::Claimed;
 const GRANT_AT: Window = Window { deliveries: WINDOW.deliveries / GRANTS, bytes: WINDOW.bytes / GRANTS as u64 };
 
 /// A session settles a message that had never come back. Gives it as it is held, where that counts.
-fn settle(consumers: &Consumers, session: u64, shard: u32, message: u64, how: Settlement) -> Option<Vec<Holding>> {
-    let handed = once(Holding { message, returns: 0 });
+fn settle(consumers: &Consumers, session: u64, shard: u32, message: u64, how: Settlement) -> Option<Vec<Unsettled>> {
+    let handed = once(Unsettled { message, returns: 0 });
     consumers.settling(session, (shard, QueueId::MIN), handed, how).map(|(_, held)| held)
 }
 
@@ -23,7 +23,7 @@ fn an_answer_to_giving_back_leaves_alone_what_came_again() {
     let (consumers, queue) = (Consumers::default(), QueueId::MIN);
     let take = |session| {
         let number = consumers.get_begins(1);
-        assert!(consumers.took(number, 5, queue, Holding { message: 7, returns: 0 }, session));
+        assert!(consumers.took(number, 5, queue, Unsettled { message: 7, returns: 0 }, session));
     };
     take(3);
     let given_back = settle(&consumers, 3, 1, 7, Settlement::Requeue).unwrap();
@@ -40,13 +40,13 @@ fn an_answer_to_giving_back_leaves_alone_what_came_again() {
 fn a_session_that_ends_leaves_a_message_with_who_got_it_meanwhile() {
     let (consumers, queue) = (Consumers::default(), QueueId::MIN);
     let take = |session, message, returns| {
-        assert!(consumers.took(consumers.get_begins(1), 1, queue, Holding { message, returns }, session));
+        assert!(consumers.took(consumers.get_begins(1), 1, queue, Unsettled { message, returns }, session));
     };
     take(3, 1, 0);
     take(3, 2, 0);
     assert_eq!(consumers.remove_session(3).held, [(1, queue, vec![1, 2])]);
     take(4, 1, 1);
-    assert_eq!(consumers.giving_back(3, (1, queue), &[1, 2]), Some(vec![Holding { message: 2, returns: 0 }]));
+    assert_eq!(consumers.giving_back(3, (1, queue), &[1, 2]), Some(vec![Unsettled { message: 2, returns: 0 }]));
     assert_eq!(consumers.remove_session(4).held, [(1, queue, vec![1])]);
 }
 
@@ -55,7 +55,7 @@ fn what_is_held_of_a_lost_shard_settles_nothing_in_the_one_in_its_place() {
     let (consumers, queue) = (Consumers::default(), QueueId::MIN);
     let take = |shard, message| {
         let number = consumers.get_begins(shard);
-        assert!(consumers.took(number, 1, queue, Holding { message, returns: 0 }, 3));
+        assert!(consumers.took(number, 1, queue, Unsettled { message, returns: 0 }, 3));
     };
     take(5, 1);
     take(5, 2);
@@ -70,7 +70,7 @@ fn what_is_held_of_a_lost_shard_settles_nothing_in_the_one_in_its_place() {
 #[test]
 fn what_comes_late_leaves_a_message_with_who_got_it_since() {
     let (consumers, queue) = (Consumers::default(), QueueId::MIN);
-    let [first, again] = [0, 1].map(|returns| Holding { message: 1, returns });
+    let [first, again] = [0, 1].map(|returns| Unsettled { message: 1, returns });
     let late = consumers.get_begins(1);
     assert!(consumers.took(consumers.get_begins(1), 1, queue, again, 2));
     assert!(!consumers.took(late, 1, queue, first, 3));
@@ -88,12 +88,12 @@ fn of_a_message_that_a_session_got_twice_the_first_delivery_can_only_be_acknowle
         let mut bytes = BytesMut::new();
         encode_message(&message(1), &mut bytes);
         let [first, again] = [0, 1].map(|returns| {
-            let handed = vec![(Holding { message: 1, returns }, bytes.clone().freeze())];
+            let handed = vec![(Unsettled { message: 1, returns }, bytes.clone().freeze())];
             consumers.deliver(1, 1, consumer, queue, handed);
             let Ok(Event::Deliveries { deliveries, .. }) = told.try_recv() else { panic!("nothing came") };
-            Holding { message: deliveries[0].id.message, returns: deliveries[0].id.returns }
+            Unsettled { message: deliveries[0].id.message, returns: deliveries[0].id.returns }
         });
-        let settles = |handed: Holding, how| consumers.settling(1, (1, queue), once(handed), how);
+        let settles = |handed: Unsettled, how| consumers.settling(1, (1, queue), once(handed), how);
         assert_eq!(settles(first, settlement), None);
         assert!(consumers.state().holds.is_with(consumer, queue, again), "a new leader hears that it is held");
         let counts = Some((vec![1], vec![again]));
@@ -162,7 +162,7 @@ fn message(bytes: usize) -> Message {
 fn deliver(consumers: &Consumers, consumer: u64, size: u64, count: u32) {
     let mut bytes = BytesMut::new();
     encode_message(&message(usize::try_from(size).unwrap()), &mut bytes);
-    let handed = |message| (Holding { message, returns: 0 }, bytes.clone().freeze());
+    let handed = |message| (Unsettled { message, returns: 0 }, bytes.clone().freeze());
     consumers.deliver(1, 1, consumer, QueueId::MIN, (1..=u64::from(count)).map(handed).collect());
 }
 
@@ -237,7 +237,7 @@ fn a_leader_hears_that_what_came_for_a_consumer_that_is_gone_is_on_its_way_back(
     let consumers = Consumers::default();
     let consumer = consumer(&consumers, QueueId::MIN);
     consumers.remove(consumer).unwrap();
-    let holding = Holding { message: 7, returns: 0 };
+    let holding = Unsettled { message: 7, returns: 0 };
     assert_eq!(consumers.deliver(1, 1, consumer, QueueId::MIN, vec![(holding, Bytes::new())]).0, [holding]);
     let claimed = vec![Claimed { holding, given_back: true }];
     assert_eq!(consumers.claims(1, 2, 0).unwrap().held, [(QueueId::MIN.get(), consumer, claimed)]);

@@ -131,13 +131,13 @@ fn in_order(held: Vec<HeldBy>) -> BTreeMap<u64, Vec<(u64, Claimed)>> {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_queue::Holding;
+    use ferrymq_queue::Unsettled;
 
     use super::*;
 
     #[test]
     fn what_is_told_is_looked_up_in_the_order_of_each_queue_whoever_holds_it() {
-        let of = |message| Claimed { holding: Holding { message, returns: 0 }, given_back: false };
+        let of = |message| Claimed { holding: Unsettled { message, returns: 0 }, given_back: false };
         let told = vec![(1, 7, vec![of(3), of(1)]), (2, 9, vec![of(1)]), (1, 8, vec![of(2)])];
         let ordered = [(1, vec![(7, of(1)), (8, of(2)), (7, of(3))]), (2, vec![(9, of(1))])];
         assert_eq!(in_order(told), BTreeMap::from(ordered));

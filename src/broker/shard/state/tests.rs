@@ -190,7 +190,7 @@ fn a_new_leader_waits_for_a_node_that_has_begun_to_tell_as_long_as_more_comes() 
     let told = Arc::new(Told::default());
     let (mut state, entries) = leader(&told, &[&[(QUEUE, 1), (QUEUE, 1), (QUEUE, 1)]]);
     let some = |message| {
-        let claimed = Claimed { holding: Holding { message, returns: 0 }, given_back: false };
+        let claimed = Claimed { holding: Unsettled { message, returns: 0 }, given_back: false };
         vec![(QUEUE.get(), 7, vec![claimed])]
     };
     state.lead(2, BTreeSet::from([2, 3]));
@@ -367,7 +367,7 @@ fn what_a_node_does_not_have_comes_back_and_what_it_was_handed_since_it_was_aske
     state.doubt(2, 1);
     apply(&mut state, 3, |commands| commands.enqueue(QUEUE, &message(1)));
     assert_eq!(told.delivered.lock().unwrap().len(), 4);
-    let claimed = |message| Claimed { holding: Holding { message, returns: 0 }, given_back: false };
+    let claimed = |message| Claimed { holding: Unsettled { message, returns: 0 }, given_back: false };
     let claims = |epoch, held: &[u64]| Claims {
         epoch,
         attachments: vec![attachment(7)],
@@ -376,7 +376,7 @@ fn what_a_node_does_not_have_comes_back_and_what_it_was_handed_since_it_was_aske
     };
     let lost = |lost: Vec<Lost>| lost.into_iter().flat_map(|lost| lost.held).collect::<Vec<_>>();
     assert_eq!(lost(state.claim(2, 1, claims(0, &[2]))), [], "it did not hear the question yet");
-    let missing = [1, 3].map(|message| Holding { message, returns: 0 });
+    let missing = [1, 3].map(|message| Unsettled { message, returns: 0 });
     assert_eq!(lost(state.claim(2, 1, claims(1, &[2]))), [(QUEUE, missing.to_vec())]);
 }
 
@@ -435,7 +435,7 @@ fn nothing_is_purged_before_it_is_known_what_consumers_hold() {
     apply(&mut state, 1, |commands| commands.enqueue(QUEUE, &message(1)));
     state.lead(2, BTreeSet::from([2]));
     assert_eq!(state.purge(QUEUE.get(), None), None);
-    let held = vec![Claimed { holding: Holding { message: 1, returns: 0 }, given_back: false }];
+    let held = vec![Claimed { holding: Unsettled { message: 1, returns: 0 }, given_back: false }];
     state.claim(2, 2, Claims { held: vec![(QUEUE.get(), 7, held)], ..Claims::default() });
     assert_eq!(state.purge(QUEUE.get(), None).map(|purge| purge.messages), Some(0));
 }
@@ -488,7 +488,7 @@ fn what_a_get_took_that_was_given_up_goes_back_and_nothing_else() {
         assert!(matches!(state.get(get(number), QUEUE.get(), false, 1), Some(Taken::Elsewhere(..))));
     }
     let lost = state.given_up(get(6), QUEUE.get()).unwrap();
-    assert_eq!((lost.node, lost.held), (2, vec![(QUEUE, vec![Holding { message: 2, returns: 0 }])]));
+    assert_eq!((lost.node, lost.held), (2, vec![(QUEUE, vec![Unsettled { message: 2, returns: 0 }])]));
     assert!(state.given_up(get(6), QUEUE.get()).is_none(), "it is on its way back");
     assert!(state.given_up(get(7), QUEUE.get()).is_none(), "it took nothing");
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::Dispatcher;
-use crate::{ConsumerKey, Holding, InFlight, Window};
+use crate::{ConsumerKey, InFlight, Unsettled, Window};
 
 /// Returns on end, beyond the most that it has held at a time, at which a consumer rests.
 const SPARE_RETURNS: u32 = 16;
@@ -114,7 +114,7 @@ impl Dispatcher {
 
     /// Counts a return against who holds the message, before [`Dispatcher::returned`]. A consumer that gives back all it gets
     /// comes to rest by that, until any message of the queue is settled or it is woken. The message is ready for others as ever.
-    pub fn count_return(&mut self, holding: Holding, node: u64) {
+    pub fn count_return(&mut self, holding: Unsettled, node: u64) {
         let Some(key) = self.who_returns(holding, node) else { return };
         self.has_come_back = true;
         let Some(attached) = self.consumers.get_mut(&key) else { return };

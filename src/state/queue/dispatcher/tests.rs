@@ -14,8 +14,8 @@ fn queue(messages: u64) -> Queue {
     queue
 }
 
-fn unreturned(message: u64) -> Holding {
-    Holding { message, returns: 0 }
+fn unreturned(message: u64) -> Unsettled {
+    Unsettled { message, returns: 0 }
 }
 
 fn consumer(key: ConsumerKey, prefetch: u16) -> Consumer {
@@ -187,7 +187,7 @@ fn a_message_comes_back_from_a_get_that_was_answered_after_its_node_claimed_it_f
     dispatcher.claim(&queue, A, first, false);
     // The answer comes: from now on its node knows the message only as it was handed out last.
     assert!(dispatcher.returned(again, 1));
-    assert_eq!(dispatcher.take(&queue, B), Some(Holding { message: 1, returns: 2 }));
+    assert_eq!(dispatcher.take(&queue, B), Some(Unsettled { message: 1, returns: 2 }));
 }
 
 #[test]
@@ -271,10 +271,10 @@ fn what_is_being_given_back_is_not_handed_out_before_it_is_back() {
 }
 
 /// A queue whose only message has come back as often as is counted, and that message as it is handed out.
-fn counted_out() -> (Queue, Holding) {
+fn counted_out() -> (Queue, Unsettled) {
     let mut queue = queue(1);
     queue.set_returns(1, u32::MAX);
-    (queue, Holding { message: 1, returns: u32::MAX })
+    (queue, Unsettled { message: 1, returns: u32::MAX })
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn a_message_that_comes_back_keeps_its_place_and_is_counted() {
     let mut shard = Shard::new();
     let effects = shard.write(put("m"));
     assert_eq!(effects.happened, [Effect::Enqueued { queue: QUEUE, first: 1, count: 1 }]);
-    let held = [Holding { message: 1, returns: 0 }];
+    let held = [Unsettled { message: 1, returns: 0 }];
     let effects = shard.write(|commands| commands.requeue(QUEUE, 1, &held));
     assert_eq!(effects.happened, [Effect::Returned { queue: QUEUE, holding: held[0], node: 1 }]);
     shard.write(|commands| commands.requeue(QUEUE, 1, &held));
@@ -103,7 +103,7 @@ fn a_message_that_comes_back_keeps_its_place_and_is_counted() {
 fn what_a_leader_takes_back_for_a_node_counts_in_its_own_term_only() {
     let mut shard = Shard::new();
     shard.write(put("m"));
-    let held = [Holding { message: 1, returns: 0 }];
+    let held = [Unsettled { message: 1, returns: 0 }];
     let effects = shard.write(|commands| commands.take_back(QUEUE, 2, &held, TERM - 1));
     assert_eq!(effects.happened, [], "it was handed out anew by the leader that followed");
     let effects = shard.write(|commands| commands.take_back(QUEUE, 2, &held, TERM));
@@ -118,7 +118,7 @@ fn what_is_settled_already_has_no_effect() {
     assert_eq!((effects.happened.len(), effects.freed), (1, vec![0]));
     assert_eq!(
         shard
-            .write(|commands| commands.requeue(QUEUE, 1, &[1, 7].map(|message| Holding { message, returns: 0 })))
+            .write(|commands| commands.requeue(QUEUE, 1, &[1, 7].map(|message| Unsettled { message, returns: 0 })))
             .happened,
         []
     );
@@ -363,7 +363,7 @@ fn the_queues_of_a_shard_together_have_few_pages_open() {
         shard.write(|commands| queues().for_each(|queue| commands.enqueue(queue, &message("m"))));
     }
     let settled: Vec<u64> = (50..2000).step_by(100).collect();
-    let held: Vec<Holding> = settled.iter().map(|number| Holding { message: number + 1, returns: 0 }).collect();
+    let held: Vec<Unsettled> = settled.iter().map(|number| Unsettled { message: number + 1, returns: 0 }).collect();
     shard.write(|commands| queues().for_each(|queue| commands.accept(queue, &settled)));
     assert!((1..=OPEN_PAGES).contains(&unpacked(&shard.machine)));
     shard.write(|commands| queues().for_each(|queue| commands.requeue(queue, 1, &held)));

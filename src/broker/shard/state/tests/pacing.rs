@@ -32,8 +32,8 @@ impl Backlog {
             let batch = std::mem::take(&mut *self.told.delivered.lock().unwrap());
             deliveries += batch.len();
             let queue = self.state.machine().queue(QUEUE).unwrap();
-            let held = |message| Holding { message, returns: queue.returns(message) };
-            let batch: Vec<(u64, Holding)> =
+            let held = |message| Unsettled { message, returns: queue.returns(message) };
+            let batch: Vec<(u64, Unsettled)> =
                 batch.into_iter().map(|(node, message, _)| (node, held(message))).collect();
             if !batch.is_empty() {
                 self.index += 1;
@@ -104,7 +104,7 @@ fn who_is_paused_and_gives_back_once_what_it_holds_does_not_rest() {
     state.limit(key, QUEUE.get(), Some(100));
     state.limit(key, QUEUE.get(), Some(0));
     apply(state, 2, |commands| commands.accept(QUEUE, &[1]));
-    let back: Vec<Holding> = (2..=100).map(|message| Holding { message, returns: 0 }).collect();
+    let back: Vec<Unsettled> = (2..=100).map(|message| Unsettled { message, returns: 0 }).collect();
     apply(state, 3, |commands| commands.requeue(QUEUE, 2, &back));
     backlog.told.delivered.lock().unwrap().clear();
     state.limit(key, QUEUE.get(), Some(100));

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
-    CommandWriter, Effect, Effects, EntryMetadata, Holding, Outcome, QueueId, Request, ShardMachine, decode_message,
+    CommandWriter, Effect, Effects, EntryMetadata, Outcome, QueueId, Request, ShardMachine, Unsettled, decode_message,
     decode_outcomes, encode_request,
 };
 use ferrymq_wire::Reader;
@@ -141,7 +141,7 @@ fn happened(effect: &Effect) -> String {
     match *effect {
         Effect::Enqueued { queue, first, count } => format!("queue {queue}: {count} came, from {first} on"),
         Effect::Removed { queue, first, count } => format!("queue {queue}: {count} went, from {first} on"),
-        Effect::Returned { queue, holding: Holding { message, returns }, node } => {
+        Effect::Returned { queue, holding: Unsettled { message, returns }, node } => {
             format!("queue {queue}: {message} came back from node {node}, having come back {returns} times before")
         }
         Effect::Purged { queue, upto } => format!("queue {queue}: purged up to {upto}"),
@@ -153,7 +153,7 @@ fn happened(effect: &Effect) -> String {
 /// Every command, and every way in which a request may come.
 fn story() -> Vec<Entry> {
     let [work, ledger, gone] = [1, 2, 3].map(|number| QueueId::new(number).unwrap());
-    let held = |message, returns| Holding { message, returns };
+    let held = |message, returns| Unsettled { message, returns };
     let mut log = Log::default();
     log.entry(&[(1, 1, &|commands| commands.create(work)), (2, 1, &|commands| commands.create(ledger))]);
     log.entry(&[(1, 2, &|commands| (0..6).for_each(|number| commands.enqueue(work, &message("work", number))))]);

@@ -16,7 +16,7 @@ pub struct ConsumerKey {
 
 /// A message as it was handed out. Where one leader hands it to one node twice, it came back in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Holding {
+pub struct Unsettled {
     /// Its number.
     pub message: u64,
     /// How often it had come back before.
@@ -50,15 +50,15 @@ impl Own {
 
 /// Who holds which message of one queue.
 #[derive(Debug, Default)]
-pub(crate) struct Holdings {
+pub(crate) struct UnsettledMessages {
     holders: HashMap<u64, Holder>,
     /// Nobody without a message is here.
     own: HashMap<ConsumerKey, Own>,
 }
 
-impl Holdings {
+impl UnsettledMessages {
     /// Somebody holds a message that nobody held.
-    pub(crate) fn put(&mut self, Holding { message, returns }: Holding, key: ConsumerKey) {
+    pub(crate) fn put(&mut self, Unsettled { message, returns }: Unsettled, key: ConsumerKey) {
         self.holders.insert(message, Holder { key, returns });
         self.own.entry(key).or_default().messages.insert(message);
     }
@@ -72,7 +72,7 @@ impl Holdings {
 
     /// Who holds a message, as it was handed out, has lost it: it stays held, and is not among what that one holds. Gives false
     /// where that was so already, or where it is held otherwise.
-    pub(crate) fn lose(&mut self, holding: Holding) -> bool {
+    pub(crate) fn lose(&mut self, holding: Unsettled) -> bool {
         let holder = self.holders.get(&holding.message).filter(|holder| holder.returns == holding.returns);
         holder.map(|holder| holder.key).is_some_and(|key| self.take_off(key, holding.message))
     }
@@ -110,7 +110,7 @@ impl Holdings {
     }
 
     /// One does hold a message, as it was handed out to it.
-    pub(crate) fn confirm(&mut self, holding: Holding, key: ConsumerKey) {
+    pub(crate) fn confirm(&mut self, holding: Unsettled, key: ConsumerKey) {
         if self.holding(holding.message) == Some(holding)
             && let Some(own) = self.own.get_mut(&key)
             && own.doubted.remove(&holding.message)
@@ -120,7 +120,7 @@ impl Holdings {
     }
 
     /// What is doubted still of what consumers of a node hold.
-    pub(crate) fn doubted(&self, node: u64) -> impl Iterator<Item = (Holding, ConsumerKey)> {
+    pub(crate) fn doubted(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         let of_node = self.own.iter().filter(move |(key, _)| key.node == node);
         of_node.flat_map(|(key, own)| own.doubted.iter().filter_map(|message| Some((self.holding(*message)?, *key))))
     }
@@ -144,12 +144,12 @@ impl Holdings {
     }
 
     /// The first message that one holds.
-    pub(crate) fn first(&self, key: ConsumerKey) -> Option<Holding> {
+    pub(crate) fn first(&self, key: ConsumerKey) -> Option<Unsettled> {
         self.holding(self.own.get(&key)?.iter().next()?)
     }
 
     /// What consumers of a node hold.
-    pub(crate) fn on(&self, node: u64) -> impl Iterator<Item = (Holding, ConsumerKey)> {
+    pub(crate) fn on(&self, node: u64) -> impl Iterator<Item = (Unsettled, ConsumerKey)> {
         let of_node = self.own.iter().filter(move |(key, _)| key.node == node);
         of_node.flat_map(|(key, own)| own.iter().filter_map(|message| Some((self.holding(message)?, *key))))
     }
@@ -159,8 +159,8 @@ impl Holdings {
         self.holders.keys().copied()
     }
 
-    fn holding(&self, message: u64) -> Option<Holding> {
-        self.holders.get(&message).map(|holder| Holding { message, returns: holder.returns })
+    fn holding(&self, message: u64) -> Option<Unsettled> {
+        self.holders.get(&message).map(|holder| Unsettled { message, returns: holder.returns })
     }
 }
 
@@ -170,10 +170,10 @@ mod tests {
 
     #[test]
     fn no_room_is_kept_for_what_was_held_once() {
-        let mut holdings = Holdings::default();
+        let mut holdings = UnsettledMessages::default();
         for message in 1..=10_000 {
             // Each get has a number of its own.
-            holdings.put(Holding { message, returns: 0 }, ConsumerKey { node: 1, consumer: message });
+            holdings.put(Unsettled { message, returns: 0 }, ConsumerKey { node: 1, consumer: message });
         }
         for message in 2..=10_000 {
             assert!(holdings.remove(message).is_some());
@@ -181,6 +181,6 @@ mod tests {
         assert!(holdings.holders.capacity() > 1000, "the next batch finds its room");
         holdings.shrink();
         assert!(holdings.holders.capacity() < 100 && holdings.own.capacity() < 100);
-        assert_eq!(holdings.first(ConsumerKey { node: 1, consumer: 1 }), Some(Holding { message: 1, returns: 0 }));
+        assert_eq!(holdings.first(ConsumerKey { node: 1, consumer: 1 }), Some(Unsettled { message: 1, returns: 0 }));
     }
 }
