@@ -2,7 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use ferrymq_queue::{Place, QueueId};
+use ferrymq_queue::{Location, QueueId};
 use ferrymq_replication::{Group, Machine, in_memory};
 
 use super::Node;
@@ -66,7 +66,7 @@ impl Node {
 }
 
 fn lacking(shard: u32, group: &Group<ShardState>) -> Option<String> {
-    let places: Vec<(QueueId, u64, Place)> = {
+    let places: Vec<(QueueId, u64, Location)> = {
         let state = group.machine();
         let mut places = Vec::new();
         for (queue, stored) in state.machine().queues() {
@@ -76,7 +76,7 @@ fn lacking(shard: u32, group: &Group<ShardState>) -> Option<String> {
         places
     };
     // Not with the machine locked: whoever has the log locked may lock that.
-    let is_there = |queue: QueueId, place: Place| {
+    let is_there = |queue: QueueId, place: Location| {
         let Ok(entry) = group.command(place.entry) else { return false };
         let opened = group.machine().machine().open(place.entry, entry);
         opened.message(queue, place.ordinal).is_some_and(|message| !message.is_empty())

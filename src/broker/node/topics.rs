@@ -315,7 +315,7 @@ impl Inner {
             Ok::<_, Refusal>(ids.iter().copied().zip(counts).collect::<Vec<_>>())
         });
         let counts: HashMap<u64, QueueCounts> = try_join_all(counted).await?.into_iter().flatten().collect();
-        let view = |place: Place| {
+        let view = |place: Location| {
             let QueueCounts { messages, consumers, .. } = counts.get(&place.id).copied().unwrap_or_default();
             let waits = shards.get(&place.shard).is_none_or(|shard| !shard.is_led(|node| reports.contains_key(&node)));
             QueueView { name: place.name, messages, consumers, leader: leader(place.shard), waits }
@@ -473,12 +473,12 @@ struct Found {
     log: Option<TopicLogSpec>,
     drift: String,
     fewer_mirrors: Option<u8>,
-    queues: Vec<Place>,
-    partitions: Vec<Place>,
+    queues: Vec<Location>,
+    partitions: Vec<Location>,
 }
 
 /// Where a queue is.
-struct Place {
+struct Location {
     name: String,
     id: u64,
     shard: u32,
@@ -488,15 +488,15 @@ impl Found {
     fn of(catalogue: &Catalogue, spec: TopicSpec) -> Self {
         let place = |name: String| {
             let record = catalogue.queue(&spec.virtual_host, &name)?;
-            Some(Place { id: record.id, shard: record.shard, name })
+            Some(Location { id: record.id, shard: record.shard, name })
         };
-        let queues: Vec<Place> = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
-        let partitions: Vec<Place> = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
+        let queues: Vec<Location> = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
+        let partitions: Vec<Location> = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
         let fewer_mirrors = catalogue.fewer_mirrors(&spec, queues.iter().chain(&partitions).map(|place| place.shard));
         Self { log: catalogue.topic_log(&spec), drift: catalogue.drift(&spec), fewer_mirrors, queues, partitions, spec }
     }
 
-    fn places(&self) -> impl Iterator<Item = &Place> {
+    fn places(&self) -> impl Iterator<Item = &Location> {
         self.queues.iter().chain(&self.partitions)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
-use ferrymq_queue::{OpenedEntry, Place, QueueId, ShardMachine};
+use ferrymq_queue::{Location, OpenedEntry, QueueId, ShardMachine};
 
 /// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone, while it is used.
 const BUDGET: usize = 2 << 20;
@@ -64,7 +64,7 @@ impl EntryCache {
 
     /// A message, where its entry is in memory. Not one that was emptied: the state may have it still where the entry came from
     /// elsewhere, and the log that settled it did not. Its consumer would hold it, and never get it to settle.
-    pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Place) -> Option<Bytes> {
+    pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Location) -> Option<Bytes> {
         let body = self.entries.get_mut(&place.entry)?;
         self.unused = 0;
         if let State::Closed(bytes) = &body.state {

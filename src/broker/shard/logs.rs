@@ -12,7 +12,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::LogPosition;
-use ferrymq_queue::{Effect, Effects, OpenedEntry, Place, QueueId, ShardMachine};
+use ferrymq_queue::{Effect, Effects, Location, OpenedEntry, QueueId, ShardMachine};
 use ferrymq_replication::{DiskReader, Group};
 use ferrymq_wire::{Malformed, Reader as Fields, Write};
 use tokio::{
@@ -75,7 +75,7 @@ impl LogBatch {
 /// The messages that a read is to give, before they are read. None where none came in time.
 #[derive(Debug, Default)]
 pub(crate) struct LogFound {
-    places: Vec<(u64, Place)>,
+    places: Vec<(u64, Location)>,
     /// The first of them, as far as they are in memory.
     in_memory: LogBatch,
 }
@@ -267,7 +267,7 @@ impl Replica {
 }
 
 /// Reads messages from the journal.
-fn read_places(group: &Group<ShardState>, queue: QueueId, places: &[(u64, Place)]) -> LogBatch {
+fn read_places(group: &Group<ShardState>, queue: QueueId, places: &[(u64, Location)]) -> LogBatch {
     take_from(queue, places, |entry| {
         let bytes = group.command(entry)?;
         // Whoever applies entries does not wait while this one is opened.
@@ -280,13 +280,13 @@ fn read_places(group: &Group<ShardState>, queue: QueueId, places: &[(u64, Place)
 /// its messages. One that cannot be read ends the batch: whoever reads on elsewhere is to get what is in it.
 fn take_from(
     queue: QueueId,
-    places: &[(u64, Place)],
+    places: &[(u64, Location)],
     open: impl Fn(u64) -> io::Result<(usize, OpenedEntry)>,
 ) -> LogBatch {
     let mut messages = Vec::with_capacity(places.len());
     let mut read = 0;
     for of_entry in places.chunk_by(|(_, one), (_, next)| one.entry == next.entry) {
-        let Some((_, Place { entry, .. })) = of_entry.first() else { continue };
+        let Some((_, Location { entry, .. })) = of_entry.first() else { continue };
         if read > BATCH_ENTRY_BYTES && !messages.is_empty() {
             break;
         }
@@ -354,7 +354,7 @@ mod tests {
             properties: Properties::default(),
             body: Bytes::new(),
         };
-        let places = [1, 2, 3].map(|entry| (entry, Place { entry, ordinal: 0 }));
+        let places = [1, 2, 3].map(|entry| (entry, Location { entry, ordinal: 0 }));
         let read = |second: io::ErrorKind| {
             let batch = take_from(QueueId::MIN, &places, |entry| {
                 let mut commands = CommandWriter::default();
@@ -392,7 +392,7 @@ mod tests {
         machine.apply(EntryMetadata { entry: 1, term: 1, time: 1 }, command.clone(), &mut effects);
         logs.follow(1, &command, &effects, &machine);
         drop(effects);
-        assert!(logs.recent.message(&machine, LOG, Place { entry: 1, ordinal: 0 }).is_some());
+        assert!(logs.recent.message(&machine, LOG, Location { entry: 1, ordinal: 0 }).is_some());
         assert!(command.is_unique());
     }
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_queue::{Place, QueueId};
+use ferrymq_queue::{Location, QueueId};
 use ferrymq_replication::{DiskReader, Group, NodeId, task};
 use tokio::{
     sync::Mutex,
@@ -143,7 +143,7 @@ impl Replica {
         &self,
         reader: &DiskReader,
         queue: QueueId,
-        place: Place,
+        place: Location,
         begin_by: Option<Instant>,
     ) -> Option<Bytes> {
         let group = self.group.clone();

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, Place, QueueId, SavedShard, ShardMachine,
+    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, Location, QueueId, SavedShard, ShardMachine,
     Unsettled,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
@@ -94,7 +94,7 @@ pub(crate) enum Taken {
     /// A message, with its content.
     Message(GetReply),
     /// A message, whose content is to be read from here.
-    Elsewhere(GetReply, Place),
+    Elsewhere(GetReply, Location),
 }
 
 /// A shard's state on this node.

@@ -9,7 +9,7 @@ use serde_path_to_error::Segment;
 
 use crate::{
     Backup, CheckedBackup, CheckedTopic, CheckedUser, Cluster, GROUP, MessageQueue, Problem, Topic, User, VERSION,
-    yaml::{Node, Place, Step, YamlError, documents},
+    yaml::{Node, Position, Step, YamlError, documents},
 };
 
 /// A resource of a file.
@@ -83,7 +83,7 @@ impl Wrong {
     }
 
     fn at(self, file: &str, document: &Node) -> ParseError {
-        let Place { line, column } = document.place_of(&self.path);
+        let Position { line, column } = document.place_of(&self.path);
         ParseError { file: file.to_owned(), line, column, field: written(&self.path), message: self.message }
     }
 }
@@ -95,7 +95,7 @@ impl From<&Problem> for Wrong {
 }
 
 fn from_yaml(file: &str, error: YamlError) -> ParseError {
-    let Place { line, column } = error.place;
+    let Position { line, column } = error.place;
     ParseError { file: file.to_owned(), line, column, field: String::new(), message: error.sentence }
 }
 

@@ -22,7 +22,7 @@ const LONG: usize = 64;
 
 /// A place in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     /// The line, from 1.
     pub(crate) line: usize,
     /// The column, from 1.
@@ -32,7 +32,7 @@ pub(crate) struct Place {
 /// A value, and where it was written. Cheap to clone: each anchor keeps one of what is within it.
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
-    pub(crate) place: Place,
+    pub(crate) place: Position,
     content: Rc<Content>,
     /// How many values it is made of.
     size: usize,
@@ -44,14 +44,14 @@ pub(crate) struct Node {
 enum Content {
     Scalar(Value),
     List(Vec<Node>),
-    Mapping(Vec<(String, Place, Node)>),
+    Mapping(Vec<(String, Position, Node)>),
 }
 
 /// What is wrong with a file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{sentence}")]
 pub(crate) struct YamlError {
-    pub(crate) place: Place,
+    pub(crate) place: Position,
     pub(crate) sentence: String,
 }
 
@@ -63,17 +63,17 @@ pub(crate) enum Step {
 }
 
 impl Node {
-    fn scalar(place: Place, value: Value) -> Self {
+    fn scalar(place: Position, value: Value) -> Self {
         let text = value.as_str().map_or(0, str::len);
         Self { place, content: Rc::new(Content::Scalar(value)), size: 1 + text / LONG, depth: 0 }
     }
 
-    fn list(place: Place, items: Vec<Self>, size: usize) -> Self {
+    fn list(place: Position, items: Vec<Self>, size: usize) -> Self {
         let depth = 1 + items.iter().map(|item| item.depth).max().unwrap_or_default();
         Self { place, content: Rc::new(Content::List(items)), size, depth }
     }
 
-    fn mapping(place: Place, fields: Vec<(String, Place, Self)>, size: usize) -> Self {
+    fn mapping(place: Position, fields: Vec<(String, Position, Self)>, size: usize) -> Self {
         let depth = 1 + fields.iter().map(|(.., value)| value.depth).max().unwrap_or_default();
         Self { place, content: Rc::new(Content::Mapping(fields)), size, depth }
     }
@@ -90,7 +90,7 @@ impl Node {
     }
 
     /// Where the value at this path was written; where it is not there, the nearest one around it.
-    pub(crate) fn place_of(&self, path: &[Step]) -> Place {
+    pub(crate) fn place_of(&self, path: &[Step]) -> Position {
         let mut node = self;
         let mut place = self.place;
         for step in path {
@@ -115,17 +115,17 @@ impl Node {
 /// A collection that is being read.
 enum Open {
     List {
-        place: Place,
+        place: Position,
         anchor: usize,
         items: Vec<Node>,
         size: usize,
     },
     Mapping {
-        place: Place,
+        place: Position,
         anchor: usize,
-        fields: Vec<(String, Place, Node)>,
+        fields: Vec<(String, Position, Node)>,
         keys: HashSet<String>,
-        key: Option<(String, Place)>,
+        key: Option<(String, Position)>,
         size: usize,
     },
 }
@@ -138,7 +138,7 @@ pub(crate) fn documents(text: &str) -> Result<Vec<Node>, YamlError> {
     let mut nodes = 0_usize;
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| YamlError {
-            place: Place { line: error.marker().line(), column: error.marker().col() + 1 },
+            place: Position { line: error.marker().line(), column: error.marker().col() + 1 },
             sentence: format!("this is no YAML: {}", error.info()),
         })?;
         let place = place(&span);
@@ -238,8 +238,8 @@ fn put(collection: &mut Open, node: Node) -> Result<(), YamlError> {
     Ok(())
 }
 
-fn place(span: &Span) -> Place {
-    Place { line: span.start.line(), column: span.start.col() + 1 }
+fn place(span: &Span) -> Position {
+    Position { line: span.start.line(), column: span.start.col() + 1 }
 }
 
 /// What a plain scalar means: YAML 1.2, section 10.3.2, the core schema.
@@ -292,7 +292,7 @@ mod tests {
         let text = "a:\n  b:\n    - c: 1\n    - c: 2\n";
         let node = documents(text).unwrap().remove(0);
         let path = [Step::Field("a".into()), Step::Field("b".into()), Step::Item(1), Step::Field("c".into())];
-        assert_eq!(node.place_of(&path), Place { line: 4, column: 7 });
+        assert_eq!(node.place_of(&path), Position { line: 4, column: 7 });
     }
 
     #[test]

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 pub use self::consumers::Consumer;
 use self::{consumers::Attached, returned::Returned};
-use crate::{ConsumerKey, Place, Queue, Unsettled, unsettled::UnsettledMessages};
+use crate::{ConsumerKey, Location, Queue, Unsettled, unsettled::UnsettledMessages};
 
 /// Holds what is not to be handed out.
 const NOBODY: ConsumerKey = ConsumerKey { node: 0, consumer: 0 };
@@ -38,7 +38,7 @@ pub struct Wanted {
     /// Its number.
     pub message: u64,
     /// Where it lies.
-    pub place: Place,
+    pub place: Location,
 }
 
 /// The hand-outs of one queue.
@@ -84,7 +84,7 @@ impl Dispatcher {
     pub fn dispatch(
         &mut self,
         queue: &Queue,
-        mut at_hand: impl FnMut(Place) -> Option<Bytes>,
+        mut at_hand: impl FnMut(Location) -> Option<Bytes>,
         out: &mut Vec<Dispatched>,
     ) -> Option<Wanted> {
         // Else what nobody can take would go from one who rests to the next, until those that work rest as well.
@@ -265,7 +265,7 @@ impl Dispatcher {
     }
 
     /// The message that is handed out next, and where it lies.
-    fn next_ready(&mut self, queue: &Queue) -> Option<(u64, Place)> {
+    fn next_ready(&mut self, queue: &Queue) -> Option<(u64, Location)> {
         while let Some(message) = self.returned.first() {
             if let Some(place) = queue.place(message) {
                 return Some((message, place));

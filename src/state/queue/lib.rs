@@ -59,7 +59,7 @@ pub use numbers::Numbers;
 pub use opened::OpenedEntry;
 pub use partition::partition_of;
 pub use routing::{Exchange, Match};
-pub use runs::{Place, SKIPPED_TO};
+pub use runs::{Location, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;

@@ -14,7 +14,7 @@ pub const SKIPPED_TO: RangeInclusive<u64> = RangeInclusive::new(1 << 50, 1 << 61
 
 /// Where a message lies: it is the one with this ordinal among those that the entry put into its queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     /// The entry's index in its shard's log.
     pub entry: u64,
     /// Counts from 0.
@@ -30,7 +30,7 @@ struct Run {
     count: u32,
     live: u32,
     /// Where its first message lies.
-    place: Place,
+    place: Location,
     /// When the entry was taken: milliseconds since 1970.
     time: u64,
     /// Bytes of the messages that there are; where some have gone, by their average.
@@ -123,7 +123,7 @@ impl Row for Run {
         let time = time.wrapping_add(from.signed()?.cast_unsigned());
         let bytes = from.number()?;
         let gone = (0..from.number()?).map(|_| from.number()).collect::<Option<Vec<u64>>>()?;
-        Self { first, count, live: count, place: Place { entry, ordinal }, time, bytes, gone: None }.without(gone)
+        Self { first, count, live: count, place: Location { entry, ordinal }, time, bytes, gone: None }.without(gone)
     }
 }
 
@@ -162,7 +162,7 @@ impl Runs {
     }
 
     /// Puts a message at the end, and gives its number. Entries come in their order, and the messages of each in theirs.
-    pub(crate) fn push(&mut self, place: Place, time: u64, bytes: u64) -> u64 {
+    pub(crate) fn push(&mut self, place: Location, time: u64, bytes: u64) -> u64 {
         self.last += 1;
         self.live += 1;
         self.bytes += bytes;
@@ -199,10 +199,10 @@ impl Runs {
     }
 
     /// Where a message lies, if it is there.
-    pub(crate) fn place(&self, number: u64) -> Option<Place> {
+    pub(crate) fn place(&self, number: u64) -> Option<Location> {
         self.runs.look(self.find(number), |run| {
             let offset = offset_in(run, number).filter(|offset| run.has(*offset))?;
-            Some(Place { entry: run.place.entry, ordinal: run.place.ordinal + offset })
+            Some(Location { entry: run.place.entry, ordinal: run.place.ordinal + offset })
         })?
     }
 
@@ -250,7 +250,7 @@ impl Runs {
     }
 
     /// Whether a message lies there.
-    pub(crate) fn has(&self, place: Place) -> bool {
+    pub(crate) fn has(&self, place: Location) -> bool {
         let from = self.runs.find(|run| run.place.entry < place.entry);
         let of_entry = self.runs.iter_from(from).take_while(|run| run.place.entry == place.entry);
         let mut offsets =
@@ -304,7 +304,7 @@ mod tests {
         for (entry, count) in entries {
             for _ in 0..*count {
                 let ordinal = runs.ordinals_used(*entry);
-                runs.push(Place { entry: *entry, ordinal }, 0, 10);
+                runs.push(Location { entry: *entry, ordinal }, 0, 10);
             }
         }
         runs
@@ -313,9 +313,9 @@ mod tests {
     #[test]
     fn messages_are_found_where_they_lie() {
         let runs = runs(&[(5, 3), (9, 2)]);
-        assert_eq!(runs.place(1), Some(Place { entry: 5, ordinal: 0 }));
-        assert_eq!(runs.place(3), Some(Place { entry: 5, ordinal: 2 }));
-        assert_eq!(runs.place(4), Some(Place { entry: 9, ordinal: 0 }));
+        assert_eq!(runs.place(1), Some(Location { entry: 5, ordinal: 0 }));
+        assert_eq!(runs.place(3), Some(Location { entry: 5, ordinal: 2 }));
+        assert_eq!(runs.place(4), Some(Location { entry: 9, ordinal: 0 }));
         assert_eq!(runs.place(6), None);
         assert_eq!(runs.place(0), None);
         assert_eq!(runs.entries().collect::<Vec<_>>(), [(5, 3), (9, 2)]);
@@ -339,7 +339,7 @@ mod tests {
             assert!(runs.remove(number).is_some());
         }
         assert_eq!((runs.len(), runs.bytes(), runs.next(0)), (0, 0, None));
-        assert_eq!(runs.push(Place { entry: 3, ordinal: 0 }, 0, 1), 7);
+        assert_eq!(runs.push(Location { entry: 3, ordinal: 0 }, 0, 1), 7);
     }
 
     #[test]
@@ -348,8 +348,8 @@ mod tests {
         runs.remove(1);
         runs.remove(2);
         assert_eq!(runs.ordinals_used(1), 2);
-        runs.push(Place { entry: 1, ordinal: 2 }, 0, 10);
-        assert_eq!(runs.place(3), Some(Place { entry: 1, ordinal: 2 }));
+        runs.push(Location { entry: 1, ordinal: 2 }, 0, 10);
+        assert_eq!(runs.place(3), Some(Location { entry: 1, ordinal: 2 }));
     }
 
     #[test]
@@ -362,15 +362,15 @@ mod tests {
         assert_eq!((restored.len(), restored.bytes(), restored.last()), (71, 710, 74));
         assert_eq!(restored.next(1), Some(2));
         assert_eq!(restored.place(65), None);
-        assert_eq!(restored.place(72), Some(Place { entry: 4, ordinal: 0 }));
+        assert_eq!(restored.place(72), Some(Location { entry: 4, ordinal: 0 }));
     }
 
     /// Entry and messages: long enough that most of it is packed.
-    fn long() -> (Runs, Vec<(u64, Place)>) {
+    fn long() -> (Runs, Vec<(u64, Location)>) {
         let (mut runs, mut all) = (Runs::default(), Vec::new());
         for entry in (1..9000).filter(|entry| entry % 4 > 0) {
             for ordinal in 0..(entry % 3 * 40) as u32 + 1 {
-                let place = Place { entry, ordinal };
+                let place = Location { entry, ordinal };
                 all.push((runs.push(place, 1_000_000 - entry % 7, 10 + u64::from(ordinal)), place));
             }
         }
@@ -396,7 +396,7 @@ mod tests {
                 at = number + 1;
             }
             assert_eq!(runs.next(at), None);
-            assert!(!runs.has(Place { entry: 10, ordinal: 0 }));
+            assert!(!runs.has(Location { entry: 10, ordinal: 0 }));
             assert_eq!(runs.entries().map(|(_, count)| u64::from(count)).sum::<u64>(), runs.len());
             assert_eq!(runs.entries_from(0).map(|(_, bytes)| bytes).sum::<u64>(), runs.bytes());
         }

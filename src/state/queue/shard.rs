@@ -18,7 +18,7 @@ use crate::{
     gone::{Gone, restore_queues},
     open_pages::OpenPages,
     opened::{self, Commands},
-    runs::Place,
+    runs::Location,
     saved::{self, SavedShard},
 };
 
@@ -261,7 +261,7 @@ impl ShardMachine {
     /// [`Malformed`] where it is no entry.
     pub fn compact(&self, entry: u64, bytes: Bytes) -> Result<Bytes, Malformed> {
         opened::compact(bytes, self.entries.left_out(entry), |queue, ordinal| {
-            self.queues.get(&queue).is_some_and(|queue| queue.has(Place { entry, ordinal }))
+            self.queues.get(&queue).is_some_and(|queue| queue.has(Location { entry, ordinal }))
         })
     }
 
@@ -270,7 +270,7 @@ impl ShardMachine {
             Command::Enqueue { queue, message } => {
                 let Some(stored) = self.made(queue) else { return self.miss_if_gone(queue) };
                 let ordinal = stored.ordinals_used(at.entry);
-                let number = stored.push(Place { entry: at.entry, ordinal }, at.time, message.len() as u64);
+                let number = stored.push(Location { entry: at.entry, ordinal }, at.time, message.len() as u64);
                 self.entries.hold(at.entry, 1);
                 match effects.happened.last_mut() {
                     Some(Effect::Enqueued { queue: last, first, count })

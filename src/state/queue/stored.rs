@@ -9,7 +9,7 @@ use ferrymq_wire::{Fields, Malformed};
 use crate::{
     Unsettled,
     returns::Returns,
-    runs::{Place, Runs},
+    runs::{Location, Runs},
     saved::Pieces,
 };
 
@@ -60,7 +60,7 @@ impl Queue {
 
     /// Where a message lies, if it is there.
     #[must_use]
-    pub fn place(&self, number: u64) -> Option<Place> {
+    pub fn place(&self, number: u64) -> Option<Location> {
         self.runs.place(number)
     }
 
@@ -123,7 +123,7 @@ impl Queue {
     /// Messages from this number on, and where they lie: at most so many, and of about so many bytes, but one at least
     /// where there is one.
     #[must_use]
-    pub fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Place)> {
+    pub fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Location)> {
         self.runs.places_from(number, messages, bytes)
     }
 
@@ -150,7 +150,7 @@ impl Queue {
     }
 
     /// Whether a message of the queue lies there.
-    pub(crate) fn has(&self, place: Place) -> bool {
+    pub(crate) fn has(&self, place: Location) -> bool {
         self.runs.has(place)
     }
 
@@ -158,7 +158,7 @@ impl Queue {
         self.runs.ordinals_used(entry)
     }
 
-    pub(crate) fn push(&mut self, place: Place, time: u64, bytes: u64) -> u64 {
+    pub(crate) fn push(&mut self, place: Location, time: u64, bytes: u64) -> u64 {
         self.runs.push(place, time, bytes)
     }
 
@@ -235,7 +235,7 @@ mod tests {
         let mut queue = Queue::new(Some(pages.clone()));
         // They are one run, which stays in memory.
         for ordinal in 0..100_000 {
-            let number = queue.push(Place { entry: 1, ordinal }, 0, 1);
+            let number = queue.push(Location { entry: 1, ordinal }, 0, 1);
             assert!(queue.count_return(number, 0));
         }
         assert_eq!((queue.returns(100_000), pages.is_broken()), (1, false));
@@ -250,7 +250,7 @@ mod tests {
             let mut queue = Queue::default();
             for entry in 1..=3 {
                 for ordinal in 0..2 {
-                    queue.push(Place { entry, ordinal }, 0, 1);
+                    queue.push(Location { entry, ordinal }, 0, 1);
                 }
             }
             for number in (1..=6_u64).filter(|number| (settled >> (number - 1)) & 1 == 1) {

@@ -203,11 +203,11 @@ struct Whole {
     first: u64,
     /// Where it is known without a read.
     term_before: Option<u64>,
-    entries: Vec<Place>,
+    entries: Vec<Location>,
 }
 
 /// Where an entry is.
-struct Place {
+struct Location {
     index: u64,
     position: Position,
     /// Its term and what it says, where that is in memory.
@@ -250,7 +250,7 @@ impl GroupLog {
                 break;
             }
             let cached = index.slot(at).and_then(|slot| Some((slot.term, slot.cached.clone()?)));
-            entries.push(Place { index: at, position, cached });
+            entries.push(Location { index: at, position, cached });
         }
         index.whole()?;
         Ok(Whole { first, term_before, entries })
@@ -259,7 +259,7 @@ impl GroupLog {
     /// The entries that are there. Blocks for reads of the disk where they are not in memory.
     fn read_whole(&self, Whole { mut first, mut term_before, entries: places }: Whole) -> io::Result<Committed> {
         let mut entries = Vec::with_capacity(places.len());
-        for Place { index, position, cached } in places {
+        for Location { index, position, cached } in places {
             let (term, payload) = match cached {
                 Some(cached) => cached,
                 None => match self.read_at(index, position)? {

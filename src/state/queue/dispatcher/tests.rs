@@ -1,7 +1,7 @@
 //! Hand-outs of a queue, as its leader makes them.
 
 use super::*;
-use crate::{InFlight, Place, Window, fixture::processor_time};
+use crate::{InFlight, Location, Window, fixture::processor_time};
 
 const A: ConsumerKey = ConsumerKey { node: 1, consumer: 1 };
 const B: ConsumerKey = ConsumerKey { node: 2, consumer: 1 };
@@ -9,7 +9,7 @@ const B: ConsumerKey = ConsumerKey { node: 2, consumer: 1 };
 fn queue(messages: u64) -> Queue {
     let mut queue = Queue::default();
     (0..messages).for_each(|entry| {
-        queue.push(Place { entry, ordinal: 0 }, 0, 1);
+        queue.push(Location { entry, ordinal: 0 }, 0, 1);
     });
     queue
 }
@@ -24,7 +24,7 @@ fn consumer(key: ConsumerKey, prefetch: u16) -> Consumer {
 }
 
 /// Who was handed which message, where each message has as many bytes as its place says.
-fn handed_by(dispatcher: &mut Dispatcher, queue: &Queue, bytes: impl Fn(Place) -> usize) -> Vec<(u64, u64)> {
+fn handed_by(dispatcher: &mut Dispatcher, queue: &Queue, bytes: impl Fn(Location) -> usize) -> Vec<(u64, u64)> {
     let mut out = Vec::new();
     assert_eq!(dispatcher.dispatch(queue, |place| Some(vec![0; bytes(place)].into()), &mut out), None);
     out.iter().map(|handed| (handed.to.node, handed.holding.message)).collect()
@@ -76,7 +76,7 @@ fn a_consumer_that_may_hold_more_gets_more() {
 #[test]
 fn a_window_is_full_at_its_deliveries_or_at_its_bytes() {
     let queue = queue(8);
-    let bytes = |place: Place| [1, 1, 1, 1, 500, 100, 400, 1][place.entry as usize];
+    let bytes = |place: Location| [1, 1, 1, 1, 500, 100, 400, 1][place.entry as usize];
     let mut dispatcher = Dispatcher::default();
     attach(&mut dispatcher, Consumer { window: Window { deliveries: 3, bytes: 500 }, ..consumer(A, 100) });
     assert_eq!(handed_by(&mut dispatcher, &queue, bytes), [(1, 1), (1, 2), (1, 3)]);
@@ -99,7 +99,7 @@ fn a_message_that_is_not_at_hand_is_waited_for_and_takes_no_room() {
     attach(&mut dispatcher, consumer(A, 1));
     let mut out = Vec::new();
     let wanted = dispatcher.dispatch(&queue, |_| None, &mut out);
-    assert_eq!((wanted, &out[..]), (Some(Wanted { message: 1, place: Place { entry: 0, ordinal: 0 } }), &[][..]));
+    assert_eq!((wanted, &out[..]), (Some(Wanted { message: 1, place: Location { entry: 0, ordinal: 0 } }), &[][..]));
     assert_eq!(dispatcher.ready(&queue), 3);
     // It is purged meanwhile.
     queue.remove(1);

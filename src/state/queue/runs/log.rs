@@ -2,7 +2,7 @@
 
 use ferrymq_pages::At;
 
-use super::{Place, Run, Runs, SKIPPED_TO};
+use super::{Location, Run, Runs, SKIPPED_TO};
 
 impl Runs {
     /// The first message that there is; where there is none, the next one that there will be.
@@ -30,12 +30,12 @@ impl Runs {
 
     /// Messages from this number on, and where they lie: at most so many, and of about so many bytes, but one at least.
     /// None once a page is lost: a reader would take its messages for trimmed, and go on behind them.
-    pub(crate) fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Place)> {
+    pub(crate) fn places_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Location)> {
         let places = self.places_found_from(number, messages, bytes);
         if self.runs.is_broken() { Vec::new() } else { places }
     }
 
-    fn places_found_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Place)> {
+    fn places_found_from(&self, number: u64, messages: usize, bytes: u64) -> Vec<(u64, Location)> {
         let mut places = Vec::new();
         let mut left = bytes;
         for run in self.runs.iter_from(self.runs.find(|run| run.end() <= number)).filter(|run| run.live > 0) {
@@ -46,7 +46,7 @@ impl Runs {
                     return places;
                 }
                 left = left.saturating_sub(each);
-                let place = Place { entry: run.place.entry, ordinal: run.place.ordinal + offset };
+                let place = Location { entry: run.place.entry, ordinal: run.place.ordinal + offset };
                 places.push((run.first + u64::from(offset), place));
             }
         }
@@ -136,7 +136,7 @@ mod tests {
         let mut runs = Runs::default();
         for (entry, time, count) in entries {
             for ordinal in 0..*count {
-                runs.push(Place { entry: *entry, ordinal }, *time, 10);
+                runs.push(Location { entry: *entry, ordinal }, *time, 10);
             }
         }
         runs
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(numbers(2, 10, 30), [2, 3, 4]);
         assert_eq!(numbers(5, 10, 1), [5]);
         assert_eq!(numbers(6, 10, 1000), []);
-        assert_eq!(log.places_from(4, 1, 10), [(4, Place { entry: 4, ordinal: 1 })]);
+        assert_eq!(log.places_from(4, 1, 10), [(4, Location { entry: 4, ordinal: 1 })]);
     }
 
     #[test]
@@ -210,7 +210,7 @@ mod tests {
         let long = || {
             let mut log = Runs::new(Some(Arc::new(Losing::default())));
             for entry in 1..=1000 {
-                log.push(Place { entry, ordinal: 0 }, 100, 10);
+                log.push(Location { entry, ordinal: 0 }, 100, 10);
             }
             log
         };
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(went, [(1, 2), (4, 1)]);
         assert_eq!((log.first(), log.len(), log.bytes()), (4, 3, 30));
         log.trim(2, |_, _| panic!("it has gone already"));
-        assert_eq!(log.push(Place { entry: 10, ordinal: 0 }, 400, 10), 7);
+        assert_eq!(log.push(Location { entry: 10, ordinal: 0 }, 400, 10), 7);
     }
 
     /// Where each is looked for from the front, this takes half a trillion steps.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ferrymq_pages::{PageStore, Row, Unpacker};
 use ferrymq_wire::{Fields, Malformed, Write};
 
-use super::{Place, Run, Runs};
+use super::{Location, Run, Runs};
 use crate::saved::{self, Pieces};
 
 /// Runs that are packed behind each other, and bytes of them that are enough.
@@ -118,7 +118,7 @@ impl Runs {
 fn whole_run(from: &mut impl Fields) -> Result<Run, Malformed> {
     let first = from.u64("first")?;
     let count = from.u32("count")?;
-    let place = Place { entry: from.u64("entry")?, ordinal: from.u32("ordinal")? };
+    let place = Location { entry: from.u64("entry")?, ordinal: from.u32("ordinal")? };
     let (time, bytes) = (from.u64("time")?, from.u64("bytes")?);
     let words = from.u32("gone")?;
     let gone = (0..words).map(|_| from.u64("gone")).collect::<Result<Vec<u64>, Malformed>>()?;
@@ -154,7 +154,7 @@ mod tests {
         }
         let runs = Runs::restore(&mut Reader::new(out.freeze()), saved::FORMAT_OF_WHOLE_RUNS, None).unwrap();
         assert_eq!((runs.len(), runs.last(), runs.bytes()), (8, 9, 200));
-        assert_eq!((runs.place(5), runs.place(6)), (None, Some(Place { entry: 40, ordinal: 2 })));
+        assert_eq!((runs.place(5), runs.place(6)), (None, Some(Location { entry: 40, ordinal: 2 })));
     }
 
     #[test]

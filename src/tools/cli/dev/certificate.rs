@@ -7,7 +7,7 @@ use ferrymq_tls::{
     Authority, AuthorityError, CA_FILE, CERTIFICATE_FILE, Certificate, Files, Identity, KEY_FILE, Usage,
 };
 
-use super::place::{Place, PlaceError};
+use super::place::{DataDirectory, PlaceError};
 
 /// The folder of the certificate.
 const FOLDER: &str = "tls";
@@ -19,7 +19,7 @@ const AUTHORITY_KEY: &str = "ca.key";
 pub enum CertificateError {
     /// Its files cannot be read or written.
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    DataDirectory(#[from] PlaceError),
     /// It cannot be made. What that came from is part of the sentence.
     #[error("a certificate for the listeners with TLS cannot be made: {0}")]
     Make(AuthorityError),
@@ -35,7 +35,10 @@ pub(super) struct ListenerCertificate {
 
 /// The certificate of a cluster's listeners, made where it is not there, not for the right names, or about to expire; none
 /// where no listener speaks TLS. Whatever the mode in the file: there are no Secrets here.
-pub(super) fn certificate(place: &Place, cluster: &Cluster) -> Result<Option<ListenerCertificate>, CertificateError> {
+pub(super) fn certificate(
+    place: &DataDirectory,
+    cluster: &Cluster,
+) -> Result<Option<ListenerCertificate>, CertificateError> {
     let Some(tls) = &cluster.tls else { return Ok(None) };
     let lives = match &tls.source {
         CertificateSource::Generated(lives) => *lives,
@@ -66,7 +69,7 @@ fn is_good(directory: &std::path::Path, names: &BTreeSet<String>, now: SystemTim
 }
 
 /// The authority from before, while it is good for long enough; else a new one.
-fn authority(place: &Place, lives: Lives, now: SystemTime) -> Result<Authority, CertificateError> {
+fn authority(place: &DataDirectory, lives: Lives, now: SystemTime) -> Result<Authority, CertificateError> {
     let read = |file: &str| {
         let path = place.path(FOLDER).join(file);
         match fs::read_to_string(&path) {
@@ -95,7 +98,7 @@ mod tests {
     #[test]
     fn a_certificate_is_made_once_and_anew_for_other_names_by_the_same_authority() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::take(folder.path(), "orders").unwrap();
+        let place = DataDirectory::take(folder.path(), "orders").unwrap();
         assert!(certificate(&place, &cluster("")).unwrap().is_none());
         let read = |file: &str| fs::read_to_string(place.path(FOLDER).join(file)).unwrap();
         let made = certificate(&place, &cluster(", tls: {}")).unwrap().unwrap();

@@ -53,7 +53,7 @@ pub use certificate::CertificateError;
 pub use desired::DesiredError;
 pub(crate) use formation::Record;
 pub use launch::{Launch, LaunchedBroker};
-pub(crate) use place::Place;
+pub(crate) use place::DataDirectory;
 pub use place::PlaceError;
 pub use ports::PortError;
 pub use run::{DevError, asked_to_stop, run};

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// The data directory of one cluster. It belongs to this process until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct DataDirectory {
     root: PathBuf,
     _lock: File,
 }
@@ -47,7 +47,7 @@ pub enum PlaceError {
     },
 }
 
-impl Place {
+impl DataDirectory {
     /// Makes the directory of a cluster where it is not there, and takes it.
     ///
     /// # Errors
@@ -139,7 +139,7 @@ impl Place {
         self.write_whole(name, &text)
     }
 
-    /// Writes a text into a folder, as [`Place::write`] does.
+    /// Writes a text into a folder, as [`DataDirectory::write`] does.
     ///
     /// # Errors
     ///
@@ -177,23 +177,23 @@ mod tests {
     #[test]
     fn a_second_process_is_told_who_has_the_directory() {
         let folder = tempfile::tempdir().unwrap();
-        let _first = Place::take(folder.path(), "orders").unwrap();
-        let told = Place::take(folder.path(), "orders").unwrap_err().to_string();
+        let _first = DataDirectory::take(folder.path(), "orders").unwrap();
+        let told = DataDirectory::take(folder.path(), "orders").unwrap_err().to_string();
         assert!(told.contains(&format!("(process {})", std::process::id())), "{told}");
-        assert!(Place::take(folder.path(), "invoices").is_ok());
+        assert!(DataDirectory::take(folder.path(), "invoices").is_ok());
     }
 
     #[test]
     fn a_directory_that_was_given_up_can_be_taken_again() {
         let folder = tempfile::tempdir().unwrap();
-        drop(Place::take(folder.path(), "orders").unwrap());
-        assert!(Place::take(folder.path(), "orders").is_ok());
+        drop(DataDirectory::take(folder.path(), "orders").unwrap());
+        assert!(DataDirectory::take(folder.path(), "orders").is_ok());
     }
 
     #[test]
     fn the_token_is_made_once_and_is_nobody_elses() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::take(folder.path(), "orders").unwrap();
+        let place = DataDirectory::take(folder.path(), "orders").unwrap();
         let (path, token) = place.token().unwrap();
         assert_eq!(token.trim().len(), 64);
         assert_eq!(place.token().unwrap().1, token);
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn what_is_damaged_is_not_taken_for_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::take(folder.path(), "orders").unwrap();
+        let place = DataDirectory::take(folder.path(), "orders").unwrap();
         assert_eq!(place.read::<Vec<u8>>("formation.json").unwrap(), None);
         place.write("formation.json", &vec![1u8]).unwrap();
         assert_eq!(place.read::<Vec<u8>>("formation.json").unwrap(), Some(vec![1]));

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use super::{
     conditions::{self, Condition},
     formation::{self, Record, Step},
-    place::{Place, PlaceError},
+    place::{DataDirectory, PlaceError},
     topics::{self, Declared},
     users::Users,
 };
@@ -30,7 +30,7 @@ const TRY_AGAIN: Duration = Duration::from_secs(2);
 /// Plays the operator's part for one cluster.
 pub(super) struct Reconciler {
     cluster: String,
-    place: Place,
+    place: DataDirectory,
     /// The brokers' admin APIs, by ordinal.
     clients: Vec<Client>,
     default_mirrors: u8,
@@ -67,7 +67,7 @@ impl Reconciler {
     /// [`PlaceError`] where a record is there and cannot be read.
     pub(super) fn new(
         cluster: String,
-        place: Place,
+        place: DataDirectory,
         clients: Vec<Client>,
         default_mirrors: u8,
     ) -> Result<Self, PlaceError> {

@@ -16,7 +16,7 @@ use super::{
     crew::Crew,
     desired::{self, Desired},
     formation::Record,
-    place::Place,
+    place::DataDirectory,
     ports::Ports,
     reconciler::{Reconciler, Seen},
     report::{BrokerLine, Report},
@@ -50,7 +50,7 @@ pub enum DevError {
     Ports(#[from] PortError),
     /// The data directory cannot be used.
     #[error(transparent)]
-    Place(#[from] PlaceError),
+    DataDirectory(#[from] PlaceError),
     /// There is no certificate for listeners with TLS.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
@@ -92,7 +92,7 @@ pub async fn run<L: Launch>(
     let desired = Desired::read(&text, &file)?;
     let cluster = desired.cluster.clone();
 
-    let place = Place::take(&arguments.data_dir, &cluster.name)?;
+    let place = DataDirectory::take(&arguments.data_dir, &cluster.name)?;
     let declared: Vec<Declared> = place.read(topics::FILE)?.unwrap_or_default();
     desired.check_against(&declared, &file)?;
     desired.check_against_users(&Users::new(&place)?.declared(), &file)?;

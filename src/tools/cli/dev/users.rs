@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::{
     conditions::Condition,
-    place::{Place, PlaceError},
+    place::{DataDirectory, PlaceError},
     reconciler::refusal,
     topics::owner_uid,
 };
@@ -60,7 +60,7 @@ impl Users {
     /// # Errors
     ///
     /// [`PlaceError`] where a record is there and cannot be read.
-    pub(super) fn new(place: &Place) -> Result<Self, PlaceError> {
+    pub(super) fn new(place: &DataDirectory) -> Result<Self, PlaceError> {
         Ok(Self {
             recorded: place.read(FILE)?.unwrap_or_default(),
             wanted: Vec::new(),
@@ -80,7 +80,7 @@ impl Users {
     /// # Errors
     ///
     /// [`PlaceError`] where that cannot be recorded; then nothing has changed.
-    pub(super) fn want(&mut self, place: &Place, wanted: Vec<CheckedUser>) -> Result<(), PlaceError> {
+    pub(super) fn want(&mut self, place: &DataDirectory, wanted: Vec<CheckedUser>) -> Result<(), PlaceError> {
         let recorded = recorded(&self.recorded, &wanted);
         if recorded != self.recorded {
             place.write(FILE, &recorded)?;
@@ -98,7 +98,11 @@ impl Users {
     /// # Errors
     ///
     /// [`PlaceError`] where what became of it cannot be recorded.
-    pub(super) async fn pass(&mut self, place: &Place, client: &Client) -> Result<Result<(), CallError>, PlaceError> {
+    pub(super) async fn pass(
+        &mut self,
+        place: &DataDirectory,
+        client: &Client,
+    ) -> Result<Result<(), CallError>, PlaceError> {
         if self.recorded.is_empty() {
             return Ok(Ok(()));
         }
@@ -133,7 +137,7 @@ impl Users {
         Ok(Ok(()))
     }
 
-    async fn remove(&mut self, place: &Place, client: &Client) -> Result<(), PlaceError> {
+    async fn remove(&mut self, place: &DataDirectory, client: &Client) -> Result<(), PlaceError> {
         let gone = |recorded: &&Recorded| !self.wanted.iter().any(|user| recorded.is_of(user));
         for gone in self.recorded.iter().filter(gone).cloned().collect::<Vec<_>>() {
             let (name, owner_uid) = (gone.name.clone(), owner_uid(&gone.resource));

@@ -116,7 +116,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let first = NewDirectory::take(folder.path(), "orders").unwrap();
         let second = NewDirectory::take(folder.path(), "orders");
-        let place = crate::dev::Place::take(folder.path(), "orders").unwrap();
+        let place = crate::dev::DataDirectory::take(folder.path(), "orders").unwrap();
         drop(second);
         first.keep();
         assert!(place.root().exists());

@@ -10,7 +10,7 @@ use crate::{
         Answer,
         backup::{self, ArchiveArguments},
     },
-    dev::Place,
+    dev::DataDirectory,
 };
 
 /// Restores a backup in a directory, and gives what is to be printed. The broker that restores compares the digest of each
@@ -32,7 +32,7 @@ pub(in crate::ctl) async fn run(
     let name = last_of(cluster.name()).to_owned();
     // What was made goes when this is dropped.
     let _directory = NewDirectory::take(directory, &name)?;
-    let place = Place::take(directory, &name)?;
+    let place = DataDirectory::take(directory, &name)?;
     let order = RestoreOrder { backup: Some(backup.to_owned()), ..RestoreOrder::default() };
     let made = make(order, source, &cluster, &place, &name).await?;
     let (shards, took) = (made.shards, began.elapsed().as_secs_f64());

@@ -40,7 +40,7 @@ use super::{
     backup::{self, ArchivedCluster},
 };
 use crate::{
-    dev::{Place, Record, asked_to_stop},
+    dev::{DataDirectory, Record, asked_to_stop},
     told::told,
 };
 
@@ -64,7 +64,7 @@ pub(super) async fn run(arguments: &RestoreArguments) -> Result<Answer, RestoreE
     }
     let name = last_of(cluster.name()).to_owned();
     let directory = NewDirectory::take(&arguments.to_dir, &name)?;
-    let place = Place::take(&arguments.to_dir, &name)?;
+    let place = DataDirectory::take(&arguments.to_dir, &name)?;
     let order = RestoreOrder {
         backup: arguments.backup.clone(),
         time: arguments.time.map(|moment| moment.0),
@@ -81,7 +81,7 @@ async fn make(
     order: RestoreOrder,
     source: ArchiveConfiguration,
     cluster: &ArchivedCluster,
-    place: &Place,
+    place: &DataDirectory,
     name: &str,
 ) -> Result<RestorationView, RestoreError> {
     let (token_file, token) = place.token()?;
@@ -166,7 +166,7 @@ fn last_of(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-fn print(directory: &Path, place: &Place, name: &str, made: &RestorationView) -> String {
+fn print(directory: &Path, place: &DataDirectory, name: &str, made: &RestorationView) -> String {
     let RestorationView { folder, what, shards, missing, .. } = made;
     let root = place.root().display();
     let mut text = format!("{what} of {folder} is restored in {root}: {shards} shards\n");
