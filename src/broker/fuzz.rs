@@ -78,7 +78,7 @@ impl Listener for Only {
     }
 }
 
-/// Says this to a node, from the first byte on; where that is 0, it is what `said` makes of the rest. Gives how many requests
+/// Says this to a node, from the first byte on; where that is 0, it is what `said` makes of the rest. Returns how many requests
 /// and messages the node took for such. Wants a runtime whose time passes only while there is nothing to do.
 ///
 /// Panics where something that was said can be read, and is not read again as it was written.

@@ -36,7 +36,7 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(30);
 pub struct Accepted(OwnedWriteHalf);
 
 impl Accepted {
-    /// Gives what ends this connection, and what it is served with. That sends what there is at once.
+    /// Returns what ends this connection, and what it is served with. That sends what there is at once.
     pub fn new(socket: TcpStream) -> (Self, Lent) {
         // A system that does not know of these does without, and a socket that is broken says so when it is used.
         let _ = socket.set_nodelay(true);

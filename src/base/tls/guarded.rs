@@ -59,7 +59,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Guarded<T> {
         &self.tls.get_ref().0.socket
     }
 
-    /// Reads of one record, as rustls gives the plaintext of each by itself. Gives how many bytes; none at the end.
+    /// Reads of one record, as rustls gives the plaintext of each by itself. Returns how many bytes; none at the end.
     fn poll_record(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
         let text = ready!(Pin::new(&mut self.tls).poll_fill_buf(cx))?;
         let count = text.len().min(buf.remaining());

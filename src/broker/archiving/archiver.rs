@@ -261,7 +261,7 @@ impl Archiver {
         self.logs.acquire().await.ok()
     }
 
-    /// Gives whether the archive did anything.
+    /// Returns whether the archive did anything.
     async fn try_step<M: Machine>(
         &self,
         group: &Group<M>,

@@ -211,7 +211,7 @@ async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingEr
     })?
 }
 
-/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Gives how far that is.
+/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Returns how far that is.
 /// Where that takes long, `gets_on` is told as long as something is applied.
 pub(super) async fn catch_up<M: Machine>(
     group: &Group<M>,

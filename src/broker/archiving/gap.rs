@@ -31,7 +31,7 @@ pub(super) async fn note_during<T>(contact: &Contact, group: u32, note: GapNote,
     base.await
 }
 
-/// Gives whether the note is there. It waits for no bandwidth: the gap may have come for want of that.
+/// Returns whether the note is there. It waits for no bandwidth: the gap may have come for want of that.
 async fn try_to_note(contact: &Contact, group: u32, note: GapNote) -> bool {
     let Ok(archive) = contact.archive().await else { return false };
     let put = archive.note_gap(group, &note).await;

@@ -178,7 +178,7 @@ impl Place {
         }
     }
 
-    /// That nothing says that this group has another history than the last base and the last part of the log. Gives whether the
+    /// That nothing says that this group has another history than the last base and the last part of the log. Returns whether the
     /// last entry could be compared. `firsts` is where parts begin.
     async fn compare<M: Machine>(
         &self,
@@ -327,7 +327,7 @@ fn is_damaged(error: &ArchiveError) -> bool {
 }
 
 /// That this group goes on behind what the archive has last of it: up to which entry, and that entry where it is at hand.
-/// Gives whether that entry could be compared.
+/// Returns whether that entry could be compared.
 async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>) -> Result<bool, ArchivingError> {
     let astray = Astray { shard: group.id(), last };
     if group.view().applied < last {
@@ -345,7 +345,7 @@ async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>)
     if is_it(here) { Ok(true) } else { Err(astray.into()) }
 }
 
-/// That this group goes on behind the last part of the log; `firsts` is where parts begin. Gives whether its last entry could
+/// That this group goes on behind the last part of the log; `firsts` is where parts begin. Returns whether its last entry could
 /// be compared.
 async fn follows_log<M: Machine>(
     archive: &Archive,

@@ -77,13 +77,13 @@ impl Bindings {
         Arc::new(Self(RwLock::new(Exchange::new(kind))))
     }
 
-    /// Gives whether the key has come with this.
+    /// Returns whether the key has come with this.
     fn bind(&self, key: &str, queue: Target) -> bool {
         let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
         exchange.bind(key, queue) && exchange.queues_bound_by(key) == 1
     }
 
-    /// Gives whether the key has gone with this.
+    /// Returns whether the key has gone with this.
     fn unbind(&self, key: &str, queue: Target) -> bool {
         let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
         exchange.unbind(key, queue) && exchange.queues_bound_by(key) == 0

@@ -251,7 +251,7 @@ impl Consumers {
     }
 
     /// A leader has attached a consumer, which was asked when leaders had been told so much: later ones hear of it as of all
-    /// others. Gives false where one has heard of the others since: it does not know of this one, and is to be asked.
+    /// others. Returns false where one has heard of the others since: it does not know of this one, and is to be asked.
     pub(crate) fn is_attached(&self, consumer: u64, told: Option<(u64, u64)>) -> bool {
         let mut state = self.state();
         let State { consumers, told: now, .. } = &mut *state;
@@ -301,7 +301,7 @@ impl Consumers {
         Left { consumers, held }
     }
 
-    /// Messages for a consumer. Gives those that nobody takes, because it is gone: they are to be returned. And the one that is to
+    /// Messages for a consumer. Returns those that nobody takes, because it is gone: they are to be returned. And the one that is to
     /// come later, where there is one.
     pub(crate) fn deliver(
         &self,
@@ -364,7 +364,7 @@ impl Consumers {
         number
     }
 
-    /// A get took a message from the leader of this term. Gives false where another one has followed that, which does not
+    /// A get took a message from the leader of this term. Returns false where another one has followed that, which does not
     /// know of it, or where somebody else has got the message since: then nothing was taken.
     pub(crate) fn took(&self, number: u64, term: u64, queue: QueueId, holding: Unsettled, session: u64) -> bool {
         let mut state = self.state();
@@ -382,7 +382,7 @@ impl Consumers {
         self.state().getting.remove(&number)
     }
 
-    /// A session settles these messages, as they were handed to it. Gives those that it can still settle like this, and those of
+    /// A session settles these messages, as they were handed to it. Returns those that it can still settle like this, and those of
     /// them that are held, as they are. That is one step, as any of them may come again at any moment.
     pub(crate) fn settling(
         &self,

@@ -138,7 +138,7 @@ impl Holds {
         }
     }
 
-    /// A session is over. Gives what it holds and does not settle yet, by shard and queue.
+    /// A session is over. Returns what it holds and does not settle yet, by shard and queue.
     pub(super) fn end_session(&mut self, session: u64) -> Vec<(u32, QueueId, Vec<u64>)> {
         let mut taken: BTreeMap<QueueId, BTreeSet<u64>> = BTreeMap::new();
         for (queue, message) in self.sessions.remove(&session).unwrap_or_default().messages {
@@ -160,7 +160,7 @@ impl Holds {
         left
     }
 
-    /// These messages are being settled. Gives those that are held, as they are: [`Self::release`] takes these.
+    /// These messages are being settled. Returns those that are held, as they are: [`Self::release`] takes these.
     pub(super) fn settling(&mut self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Unsettled> {
         let Some(held) = self.queues.get_mut(&queue) else { return Vec::new() };
         let mut holdings = Vec::with_capacity(messages.len());

@@ -131,7 +131,7 @@ impl Outbox {
         self.shard
     }
 
-    /// The shard is none any more: nothing takes effect. Gives who is to be told.
+    /// The shard is none any more: nothing takes effect. Returns who is to be told.
     pub(crate) fn give_up(&self) -> Vec<Waiter> {
         let mut state = self.state();
         // What was routed before may still be put. It gets no number twice: an answer to an earlier request would confirm it.
@@ -168,7 +168,7 @@ impl Outbox {
         self.send_gathered(&mut state, by);
     }
 
-    /// Gives what is told when all that was put so far has taken effect; nothing where it has. No command is put for that, and
+    /// Returns what is told when all that was put so far has taken effect; nothing where it has. No command is put for that, and
     /// who has given up is forgotten: while nobody leads, clients ask again and again.
     pub(crate) fn behind_all(&self) -> Option<oneshot::Receiver<()>> {
         let mut state = self.state();

@@ -131,7 +131,7 @@ impl Several {
         known.iter().copied().filter(|queue| !gone.contains(queue)).collect()
     }
 
-    /// One of its queues has the message, or never will. Gives what became of it once that is known of all.
+    /// One of its queues has the message, or never will. Returns what became of it once that is known of all.
     fn decided(&self, outcome: Confirmation) -> Option<Confirmation> {
         if outcome == Confirmation::Stored {
             self.kept.store(true, Ordering::Relaxed);

@@ -63,7 +63,7 @@ impl Lanes {
 }
 
 impl Lane {
-    /// A connection was made. Gives what is ready when the next one was.
+    /// A connection was made. Returns what is ready when the next one was.
     fn begin(&self) -> oneshot::Receiver<()> {
         let (last, next) = oneshot::channel();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(last);

@@ -170,7 +170,7 @@ impl Inner {
 }
 
 /// The disk is more important than the archive: where too much waits for it, what there is is let go of, the most first.
-/// So it is while that keeps a store short of space which is `stuck`. Gives what waits then, in bytes.
+/// So it is while that keeps a store short of space which is `stuck`. Returns what waits then, in bytes.
 async fn bound(groups: &[Held], archiver: &Archiver, stuck: Option<&Store>) -> u64 {
     let mut bytes = BTreeMap::new();
     for group in groups {

@@ -519,7 +519,7 @@ impl OnLeader for Backstage {
 }
 
 impl Inner {
-    /// Messages for a consumer of this node. Gives false where it is gone: they go back.
+    /// Messages for a consumer of this node. Returns false where it is gone: they go back.
     pub(super) fn deliver(&self, shard: u32, term: u64, consumer: u64, queue: QueueId, messages: Handed) -> bool {
         let (back, late) = self.consumers().deliver(shard, term, consumer, queue, messages);
         if let Some(late) = late {

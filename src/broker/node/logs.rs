@@ -197,7 +197,7 @@ impl Inner {
     /// Nothing is put into a shard before what is `under_way` to it has taken effect: while its leader is heard and commits nothing,
     /// the same would be found each time, and all of it kept.
     ///
-    /// Gives whether more may be left than goes at a time: then this is to be called again soon.
+    /// Returns whether more may be left than goes at a time: then this is to be called again soon.
     pub(super) fn trim_logs(&self, under_way: &mut BTreeMap<u32, Trimming>) -> bool {
         under_way.retain(|_, trimming| matches!(trimming.taken_effect.try_recv(), Err(TryRecvError::Empty)));
         // More may be kept by now: after a start this copy of the catalogue is as old as its snapshot.

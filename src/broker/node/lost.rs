@@ -387,7 +387,7 @@ impl Inner {
     }
 
     /// Gives up a shard of which no majority can come back, as a person decides: another one takes its queues, and what is left of
-    /// them. Gives what is lost by that; a dry run changes nothing. `expected` is the fingerprint of the one that was decided by.
+    /// them. Returns what is lost by that; a dry run changes nothing. `expected` is the fingerprint of the one that was decided by.
     pub(super) async fn give_up_shard(
         &self,
         shard: u32,

@@ -41,7 +41,7 @@ impl Inner {
         Ok(purged)
     }
 
-    /// Removes what is ready in a queue of a shard that this node leads, a part of it after the other. Gives how many messages
+    /// Removes what is ready in a queue of a shard that this node leads, a part of it after the other. Returns how many messages
     /// have gone and, where only these numbers are to go, those that it did not get to in time. Where the last is open,
     /// it only gives those that there are.
     pub(super) async fn purge_here(

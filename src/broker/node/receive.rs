@@ -109,7 +109,7 @@ impl Receive for Inner {
 }
 
 impl Inner {
-    /// Gives whether a node of the cluster says hello that has started again, to the first of its connections only.
+    /// Returns whether a node of the cluster says hello that has started again, to the first of its connections only.
     fn note_run(&self, hello: &Hello) -> bool {
         let mut runs = self.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let has_started = has_started_again(&mut runs, hello) && hello.node != 0;

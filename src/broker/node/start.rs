@@ -334,7 +334,7 @@ impl Node {
         self.0.remove_node(ordinal).await
     }
 
-    /// Gives up a shard of which no majority can come back: its queues go on with what is left. Gives what may be missing; a dry
+    /// Gives up a shard of which no majority can come back: its queues go on with what is left. Returns what may be missing; a dry
     /// run changes nothing.
     ///
     /// # Errors

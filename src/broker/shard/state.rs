@@ -439,7 +439,7 @@ impl ShardState {
         (all, true)
     }
 
-    /// Hands out what is ready in all queues, once all nodes have told what their consumers hold. Gives what none of them has
+    /// Hands out what is ready in all queues, once all nodes have told what their consumers hold. Returns what none of them has
     /// of what an earlier leader handed out.
     fn dispatch_all(&mut self) -> Vec<Lost> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return Vec::new() };

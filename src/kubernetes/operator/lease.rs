@@ -142,7 +142,7 @@ impl Election {
         spec.holder_identity.as_deref() == Some(&self.settings.holder)
     }
 
-    /// Takes or renews the Lease, where it is free, ours, or expired. Gives whether it is ours now.
+    /// Takes or renews the Lease, where it is free, ours, or expired. Returns whether it is ours now.
     async fn attempt(&mut self) -> Result<bool, kube::Error> {
         let is_ours = self.take().await?;
         self.is_anothers = !is_ours;

@@ -300,7 +300,7 @@ impl Links {
     }
 
     /// Takes the next list of a cluster's topics: from the broker that answered last, else from any. It comes in parts, so that
-    /// thousands of topics need little memory on either side. Gives how long it took from its first part on.
+    /// thousands of topics need little memory on either side. Returns how long it took from its first part on.
     async fn hear(&self, key: &ClusterKey, followed: &Followed) -> Result<Duration, String> {
         let (known, version) = {
             let known = followed.known();

@@ -282,7 +282,7 @@ where
     Ok(Action::await_change())
 }
 
-/// Writes these fields of a status over the state that was read, also of a resource that cannot be read. Gives whether the
+/// Writes these fields of a status over the state that was read, also of a resource that cannot be read. Returns whether the
 /// resource is still there.
 pub(crate) async fn patch_status<K>(resource: &K, fields: Value, context: &Context) -> Result<bool, ReconcileError>
 where

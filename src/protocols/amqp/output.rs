@@ -43,7 +43,7 @@ struct Fill {
 }
 
 impl Fill {
-    /// The buffer is empty. Gives whether it is far larger than what is needed by now: most connections are idle most of the
+    /// The buffer is empty. Returns whether it is far larger than what is needed by now: most connections are idle most of the
     /// time, also those that were busy once.
     fn ends(&mut self) -> bool {
         self.lately = (self.lately / 2).max(self.now);

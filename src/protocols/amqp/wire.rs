@@ -133,7 +133,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
         self.pay(frame.saturating_sub(LEAST_READ))
     }
 
-    /// Throws away what came of a frame that there is no memory for, and the buffer of one that was handled. Gives how many
+    /// Throws away what came of a frame that there is no memory for, and the buffer of one that was handled. Returns how many
     /// bytes of it are still to come.
     pub(crate) fn pass_over(&mut self, frame_max: u32) -> usize {
         let most = frame_max.saturating_add(OVERHEAD_BYTES) as usize;
@@ -229,7 +229,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
     }
 
     /// Writes what the socket takes, and throws all away once that has failed: what the client sent before it went can still
-    /// be read. Gives whether it has failed just now.
+    /// be read. Returns whether it has failed just now.
     pub(crate) fn write_or_discard(&mut self, cx: &mut Context<'_>) -> bool {
         let was_broken = self.is_broken();
         if !was_broken {

@@ -190,7 +190,7 @@ impl Dispatcher {
     }
 
     /// A message that a node's consumer held was returned. It is ready again, and stays where it is if it was handed out
-    /// since. Gives whether it is ready.
+    /// since. Returns whether it is ready.
     pub fn returned(&mut self, holding: Unsettled, node: u64) -> bool {
         let message = holding.message;
         if self.who_returns(holding, node).is_none() {
@@ -203,13 +203,13 @@ impl Dispatcher {
         true
     }
 
-    /// Who held a message is gone, and the leader is to return it; it is held until then. Gives false where it is being
+    /// Who held a message is gone, and the leader is to return it; it is held until then. Returns false where it is being
     /// returned already, or held otherwise.
     pub fn holder_gone(&mut self, holding: Unsettled) -> bool {
         self.holdings.lose(holding)
     }
 
-    /// A node is gone: so are its consumers. Gives what they held and is to be returned, so many messages at most; it stays held
+    /// A node is gone: so are its consumers. Returns what they held and is to be returned, so many messages at most; it stays held
     /// until then, and the next call gives others.
     pub fn node_gone(&mut self, node: u64, most: usize) -> Vec<Unsettled> {
         let all = [0, u64::MAX].map(|consumer| ConsumerKey { node, consumer });

@@ -144,7 +144,7 @@ impl Entries {
         chunk.change(at, before, before.saturating_add(messages));
     }
 
-    /// So many messages of this entry have gone. Gives whether it is not needed any more.
+    /// So many messages of this entry have gone. Returns whether it is not needed any more.
     pub(crate) fn let_go(&mut self, entry: u64, messages: u32) -> bool {
         let Some(chunk) = self.chunks.get_mut(&(entry / CHUNK)) else { return false };
         let at = (entry % CHUNK) as u8;

@@ -96,7 +96,7 @@ impl<Q: Copy + Ord> Exchange<Q> {
         self.route_within(usize::MAX, key, queues);
     }
 
-    /// The same, but it gives up where the key leads to more than about so many places among the patterns. Gives whether all
+    /// The same, but it gives up where the key leads to more than about so many places among the patterns. Returns whether all
     /// queues were found.
     pub fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
         self.route_without_patterns(key, queues);
@@ -196,7 +196,7 @@ impl<Q: Copy + Ord> PatternNode<Q> {
         self.queues.is_empty() && self.next.is_empty() && self.star.is_none() && self.hash.is_none()
     }
 
-    /// Adds the queues whose patterns take a key, and leaves each once. Gives whether that took no more than about so many places.
+    /// Adds the queues whose patterns take a key, and leaves each once. Returns whether that took no more than about so many places.
     fn route_within(&self, places: usize, key: &str, queues: &mut Vec<Q>) -> bool {
         if self.is_empty() {
             return true;
@@ -292,7 +292,7 @@ struct Walk<'a, Q> {
 }
 
 impl<'a, Q: Copy + Ord> Walk<'a, Q> {
-    /// Puts the queues that a message with this key goes to; one may be there more than once. Gives whether it got to the
+    /// Puts the queues that a message with this key goes to; one may be there more than once. Returns whether it got to the
     /// end of the key without going on from more than `most` places.
     fn route(patterns: &'a PatternNode<Q>, most: usize, key: &'a str, queues: &mut Vec<Q>) -> bool {
         // The empty key has no words, not one that is empty.

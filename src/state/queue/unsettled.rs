@@ -70,7 +70,7 @@ impl UnsettledMessages {
         Some(holder)
     }
 
-    /// Who holds a message, as it was handed out, has lost it: it stays held, and is not among what that one holds. Gives false
+    /// Who holds a message, as it was handed out, has lost it: it stays held, and is not among what that one holds. Returns false
     /// where that was so already, or where it is held otherwise.
     pub(crate) fn lose(&mut self, holding: Unsettled) -> bool {
         let holder = self.holders.get(&holding.message).filter(|holder| holder.returns == holding.returns);

@@ -160,7 +160,7 @@ impl Archive {
         Ok(oldest.into_sorted_vec())
     }
 
-    /// Gives `take` the first index and the bytes of each part that begins with this index or behind it, in no order.
+    /// Returns `take` the first index and the bytes of each part that begins with this index or behind it, in no order.
     async fn list_log(&self, group: u32, index: u64, mut take: impl FnMut(u64, u64)) -> Result<(), ArchiveError> {
         let folder = self.folder_of_log(group);
         let after = index.checked_sub(1).map(|before| self.name_of_log(group, before));

@@ -95,7 +95,7 @@ impl Index {
         Ok(Contents { end: self.end, records: self.records, indexed: true, ..Contents::NOTHING })
     }
 
-    /// The heads lead to the segment's end, and there are as many as there should be. Gives where the last one's record
+    /// The heads lead to the segment's end, and there are as many as there should be. Returns where the last one's record
     /// begins.
     fn check(&self) -> Result<u64, Unusable> {
         let (mut bytes, mut records, mut offset, mut last) = (0, 0, SEGMENT_HEADER_BYTES, SEGMENT_HEADER_BYTES);

@@ -337,7 +337,7 @@ impl LogIndex {
         self.kept.last()
     }
 
-    /// An entry of the log lies there from now on. Gives where it lay; none where the log does not have it.
+    /// An entry of the log lies there from now on. Returns where it lay; none where the log does not have it.
     pub(crate) fn moved(&mut self, index: u64, position: Position) -> Option<Position> {
         let slot = self.slots.get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)?;
         self.moved_to = self.moved_to.max(index + 1);
@@ -393,7 +393,7 @@ impl LogIndex {
         self.kept.bytes_from(index) + logged.sum::<u64>()
     }
 
-    /// The machine needs an entry no more. Gives what is dead by that; an entry that is still in the log is not.
+    /// The machine needs an entry no more. Returns what is dead by that; an entry that is still in the log is not.
     pub(crate) fn free(&mut self, index: u64) -> Option<Position> {
         self.kept.remove(index)
     }

@@ -130,7 +130,7 @@ impl Links {
     }
 
     /// The ends of the connections at `at`, to the other one, are told that the connection is lost. What is under way
-    /// still comes. Gives how many there were.
+    /// still comes. Returns how many there were.
     pub(crate) fn reset(&self, at: u32, other: u32) -> usize {
         let between = |pipe: &&Arc<Mutex<Pipe>>| Pipe::lock(pipe).is_between(at, other);
         let pipes = self.0.state().pipes();

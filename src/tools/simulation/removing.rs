@@ -53,7 +53,7 @@ impl World {
         self.removal.as_ref().is_some_and(|removal| removal.ordinal == ordinal && removal.steps.is_none())
     }
 
-    /// Waits until a broker that is to go has gone, and forgets it: no fault may be under way. Gives whether there was one.
+    /// Waits until a broker that is to go has gone, and forgets it: no fault may be under way. Returns whether there was one.
     ///
     /// # Errors
     ///

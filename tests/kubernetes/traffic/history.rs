@@ -120,7 +120,7 @@ impl History {
         seen.last
     }
 
-    /// A message of so many bytes is about to be published. Gives how many its publisher had sent before.
+    /// A message of so many bytes is about to be published. Returns how many its publisher had sent before.
     pub(super) fn sent(&self, publisher: &str, message: MessageId, bytes: usize) -> u64 {
         let mut seen = self.seen();
         seen.sizes.insert(message, bytes);

@@ -22,7 +22,7 @@ pub(super) fn is_endless(upto: Upto, now: u64) -> bool {
 }
 
 /// Has these shards and their catalogue end where their archives do now. The catalogue was read before them, maybe minutes ago, and
-/// messages may have been passed on to a queue that was declared since. Gives whether these are still the sources that it needs.
+/// messages may have been passed on to a queue that was declared since. Returns whether these are still the sources that it needs.
 pub(super) async fn end_together(
     archive: &Archive,
     replayed: &mut Replayed,

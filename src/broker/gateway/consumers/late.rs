@@ -53,7 +53,7 @@ impl Entry {
 }
 
 impl State {
-    /// A consumer is gone, and its client cannot settle what it never got. Gives what is to be returned: what was put off, and
+    /// A consumer is gone, and its client cannot settle what it never got. Returns what is to be returned: what was put off, and
     /// what came behind it.
     pub(super) fn never_got(&mut self, consumer: u64, queue: QueueId, put_off: Unsettled) -> Vec<Unsettled> {
         let behind = self.behind.remove(&consumer).unwrap_or_default();
@@ -70,7 +70,7 @@ impl Consumers {
     ///
     /// # Errors
     ///
-    /// It does not go to its consumer, which may have others then. Gives what is to be returned.
+    /// It does not go to its consumer, which may have others then. Returns what is to be returned.
     pub(crate) fn deliver_late(
         &self,
         consumer: u64,

@@ -24,7 +24,7 @@ impl ShardState {
         }
     }
 
-    /// Those are given up who have told nothing yet; who has begun to is waited for as long as more comes. Gives what is lost, or
+    /// Those are given up who have told nothing yet; who has begun to is waited for as long as more comes. Returns what is lost, or
     /// `None` where this is to be called again after a while.
     pub(crate) fn stop_waiting(&mut self, term: u64) -> Option<Vec<Lost>> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && !lead.awaited.is_empty()) else {
@@ -72,7 +72,7 @@ impl ShardState {
         }
     }
 
-    /// A node has told what its consumers hold. Gives what is lost: what it was taken to hold, and does not.
+    /// A node has told what its consumers hold. Returns what is lost: what it was taken to hold, and does not.
     pub(crate) fn claim(&mut self, node: NodeId, term: u64, mut claims: Claims) -> Vec<Lost> {
         self.claim_some(node, term, std::mem::take(&mut claims.held));
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) else { return Vec::new() };

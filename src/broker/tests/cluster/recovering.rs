@@ -7,7 +7,7 @@ use ferrymq_broker::{Node, Settings, Timing};
 use crate::{Client, Cluster, in_time, until};
 
 impl Cluster {
-    /// The process of a node ends by itself, and is started again. Gives why.
+    /// The process of a node ends by itself, and is started again. Returns why.
     async fn starts_again(&mut self, ordinal: usize) -> String {
         let mut failure = self.node(ordinal).failure();
         let why = failure.wait_for(Option::is_some).await.unwrap().clone().unwrap();

@@ -209,7 +209,7 @@ async fn let_go(resource: &Backup, context: &Context) -> Result<Step, ReconcileE
 }
 
 /// Has what was made for this very resource removed from the archive: one that was refused, as the archive had a backup of its
-/// name, takes nothing with it. Gives why it has to wait, where it has.
+/// name, takes nothing with it. Returns why it has to wait, where it has.
 async fn remove(
     resource: &Backup,
     backup: &CheckedBackup,

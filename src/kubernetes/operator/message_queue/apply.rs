@@ -132,7 +132,7 @@ fn exposes(cluster: &Cluster, object: &Object, there: Option<&Value>) -> bool {
 }
 
 /// Somebody who changes an object back each time it is written (a webhook, another controller), or deletes it, is not
-/// answered for ever: after some times the object is written seldom, and it is said. Gives what is to be said where it is
+/// answered for ever: after some times the object is written seldom, and it is said. Returns what is to be said where it is
 /// written once more.
 fn in_vain(
     key: &str,

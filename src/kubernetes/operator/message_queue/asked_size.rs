@@ -73,7 +73,7 @@ fn due(claim: &PersistentVolumeClaim, wanted: &Size, observed: &Observed) -> Opt
     (noted(claim) != Some(due)).then_some(due)
 }
 
-/// Writes the notes that are due. Gives what there is to say of a refusal.
+/// Writes the notes that are due. Returns what there is to say of a refusal.
 pub(super) async fn note(cluster: &Cluster, observed: &Observed, context: &Context) -> Option<Trouble> {
     let claims = Api::<PersistentVolumeClaim>::namespaced(context.client.clone(), &cluster.namespace);
     let wanted = volumes::wanted(cluster, observed);

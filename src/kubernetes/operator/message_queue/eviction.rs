@@ -67,7 +67,7 @@ pub(crate) fn is_charged(cluster: &str, observed: &Observed, ordinal: u32, now: 
     charged().unwrap_or(false)
 }
 
-/// Evicts a pod: this one, and no other of its name. Gives why it stays for now, where its budget does not allow it to go.
+/// Evicts a pod: this one, and no other of its name. Returns why it stays for now, where its budget does not allow it to go.
 /// Where no eviction would ever get it away it is deleted, if it may be.
 pub(crate) async fn evict(pods: &Api<Pod>, pod: &Pod, may_delete: bool) -> Result<Option<String>, kube::Error> {
     #[cfg(test)]
@@ -107,7 +107,7 @@ pub(crate) async fn delete(pods: &Api<Pod>, pod: &Pod) -> Result<(), kube::Error
     pods.delete(&pod.name_any(), &parameters).await.map(|_| ())
 }
 
-/// Deletes a pod that is not ready, unless it has changed since it was read: it may be ready by now. Gives whether it goes. Else a
+/// Deletes a pod that is not ready, unless it has changed since it was read: it may be ready by now. Returns whether it goes. Else a
 /// broker that cannot start would never get what it can start with, as no budget is met without it.
 async fn delete_unready(pods: &Api<Pod>, pod: &Pod) -> Result<bool, kube::Error> {
     if is_ready(pod) {

@@ -191,7 +191,7 @@ async fn tell_renewals(resource: &MessageQueue, cluster: &Cluster, plan: &Plan, 
     }
 }
 
-/// Writes what differs, or, where nothing does, acts. Gives what was written. Where that does not go on, brokers that run are
+/// Writes what differs, or, where nothing does, acts. Returns what was written. Where that does not go on, brokers that run are
 /// looked after all the same.
 async fn write_and_act(
     resource: &MessageQueue,

@@ -95,7 +95,7 @@ fn is_at_rest(cluster: &Cluster, observed: &Observed, plan: &Plan) -> bool {
         && observed.current_view().is_some_and(|view| view.shards.iter().all(|shard| shard.healthy))
 }
 
-/// Tries each write that it takes, and changes nothing. Gives why one would not do.
+/// Tries each write that it takes, and changes nothing. Returns why one would not do.
 async fn dry_runs(cluster: &Cluster, observed: &Observed, plan: &Plan, context: &Context) -> Result<(), String> {
     let sets = Api::<StatefulSet>::namespaced(context.client.clone(), &cluster.namespace);
     let name = names::stateful_set(&cluster.name);

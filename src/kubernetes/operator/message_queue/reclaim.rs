@@ -32,7 +32,7 @@ const ORPHAN_FINALIZER: &str = "orphan";
 
 /// Takes the mark off claims that stay, and from all the owner that an earlier version or a policy gave them. This comes before all
 /// else, and also while the cluster is paused, cannot be as it is asked for, or goes: whoever wants to keep his messages must not
-/// depend on anything. Gives what there is to say of a refusal.
+/// depend on anything. Returns what there is to say of a refusal.
 pub(crate) async fn release(resource: &MessageQueue, observed: &Observed, context: &Context) -> Option<Trouble> {
     let all_stay = all_stay(resource, observed);
     let mut refused = None;
@@ -81,7 +81,7 @@ pub(crate) async fn take(resource: &MessageQueue, observed: &Observed, context: 
 }
 
 /// Writes the finalizer where claims go with the `MessageQueue` or are about to, and drops it where they stay and were seen to
-/// have no owner. The resource is as it was written from then on. Gives what there is to say of a refusal.
+/// have no owner. The resource is as it was written from then on. Returns what there is to say of a refusal.
 pub(crate) async fn hold(observed: &mut Observed, context: &Context) -> Option<Trouble> {
     let resource = observed.resource.as_mut().filter(|resource| resource.metadata.deletion_timestamp.is_none())?;
     let is_held = finalizers::has(&*resource, VOLUMES_FINALIZER);
@@ -162,7 +162,7 @@ fn asks_for_deletion(resource: &Watched<MessageQueue>) -> bool {
     says_so && !finalizers::has(resource, ORPHAN_FINALIZER)
 }
 
-/// Deletes the StatefulSet, which would make claims again. Gives `false`, and does nothing, where the cluster is to outlive its
+/// Deletes the StatefulSet, which would make claims again. Returns `false`, and does nothing, where the cluster is to outlive its
 /// resource: once Kubernetes has carried that out, only objects that have lost their owner tell of it. Any may be missing.
 async fn stop_brokers(namespace: &str, cluster: &str, uid: &str, context: &Context) -> Result<bool, ReconcileError> {
     let set = (Kind::StatefulSet, names::stateful_set(cluster));
@@ -328,7 +328,7 @@ async fn mark(
     attempt(&what, claim, &annotations, &namespace, context).await
 }
 
-/// Writes a claim, unless that was refused a short while ago. Gives what there is to say of a refusal.
+/// Writes a claim, unless that was refused a short while ago. Returns what there is to say of a refusal.
 async fn attempt(
     what: &str,
     claim: &PersistentVolumeClaim,

@@ -28,7 +28,7 @@ struct Refusal {
 }
 
 impl Refusals {
-    /// Does something, unless it was refused a moment ago. Gives what there is to say of a refusal: what asks for a person at
+    /// Does something, unless it was refused a moment ago. Returns what there is to say of a refusal: what asks for a person at
     /// once, what passes by itself when it has not for a while.
     pub(crate) async fn attempt<T>(
         &self,

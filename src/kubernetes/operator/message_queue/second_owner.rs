@@ -16,7 +16,7 @@ use crate::{
     objects::controller,
 };
 
-/// Gives the StatefulSet's pods that owner. Gives whether all had it when they were read.
+/// Gives the StatefulSet's pods that owner. Returns whether all had it when they were read.
 pub(super) async fn give(
     cluster: &Cluster,
     observed: &Observed,

@@ -67,7 +67,7 @@ pub(crate) async fn read(
     Ok(surplus)
 }
 
-/// Takes away what of a kind is not asked for any more: these objects, and no others of their names. Gives what there is to say
+/// Takes away what of a kind is not asked for any more: these objects, and no others of their names. Returns what there is to say
 /// of a refusal.
 ///
 /// What is `planned` stays. What is wanted goes by the status, which may be behind the plan or lost: a Service of a broker that

@@ -22,7 +22,7 @@ use crate::{
 /// How soon a claim that was left as it is is read again, at first: no watch tells when its owner or its labels go.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Labels the claims that were not listed, of these brokers that serve in this cluster. Gives what there is to say of a refusal.
+/// Labels the claims that were not listed, of these brokers that serve in this cluster. Returns what there is to say of a refusal.
 pub(super) async fn label(cluster: &Cluster, own: &[u32], observed: &Observed, context: &Context) -> Option<Trouble> {
     let mut refused = None;
     for &ordinal in own {

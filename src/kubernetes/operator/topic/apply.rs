@@ -149,7 +149,7 @@ fn removal(topic: &CheckedTopic, owner: &str, delete: bool, only_if_empty: bool)
     }
 }
 
-/// Does with a topic as its deletion policy says, but for what its [`Heirs`] take. Gives why the resource has to stay for now, or
+/// Does with a topic as its deletion policy says, but for what its [`Heirs`] take. Returns why the resource has to stay for now, or
 /// nothing where it may go.
 pub(crate) async fn remove(
     resource: &Topic,

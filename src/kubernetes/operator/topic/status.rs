@@ -15,7 +15,7 @@ type Verdict = (ConditionType, Option<bool>, Reason, String);
 const BINDS_NOTHING: &str = "spec.bindings: they lead only to queues, not to partitions, and there is no queue, so this topic \
     keeps nothing of what those exchanges get; add one to spec.queues, or take the bindings out. The rest of the topic serves";
 
-/// Writes the status where it says something new. Gives whether there is nothing more to do.
+/// Writes the status where it says something new. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &Topic,
     topic: Option<&CheckedTopic>,

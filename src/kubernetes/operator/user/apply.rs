@@ -141,7 +141,7 @@ pub(crate) fn deletion_waits(why: &str) -> Plan {
     Plan::ClusterNotReady(format!("the deletion waits: {why}"))
 }
 
-/// Does with a user as its deletion policy says. Gives why the resource has to stay for now, or nothing where it may go.
+/// Does with a user as its deletion policy says. Returns why the resource has to stay for now, or nothing where it may go.
 pub(crate) async fn remove(
     resource: &User,
     user: &CheckedUser,

@@ -163,7 +163,7 @@ async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileErr
     Ok(Step::Done(Action::await_change()))
 }
 
-/// Tells the brokers the password and the permissions of a user that is to be given up: nobody would later. Gives why the resource
+/// Tells the brokers the password and the permissions of a user that is to be given up: nobody would later. Returns why the resource
 /// has to stay for now, which is only for brokers that do not take it now, and for nothing that a person would have to mend.
 async fn declare_last_edit(
     resource: &User,

@@ -8,7 +8,7 @@ use crate::{context::Context, error::ReconcileError, names, user::plan::Plan, wa
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
-/// Writes the status where it says something new. Gives whether there is nothing more to do.
+/// Writes the status where it says something new. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &User,
     user: Option<&CheckedUser>,

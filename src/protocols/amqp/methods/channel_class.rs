@@ -114,7 +114,7 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Cancels the consumers of channels. What these hold goes back with the next request, so that it does not come to them again.
-/// Gives what waits until it is decided which queues go with them.
+/// Returns what waits until it is decided which queues go with them.
 #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
 fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'a, S, T>,

@@ -92,7 +92,7 @@ impl Dispatcher {
         false
     }
 
-    /// Detaches a consumer; what it holds stays held. Gives whether it was there.
+    /// Detaches a consumer; what it holds stays held. Returns whether it was there.
     pub fn detach(&mut self, key: ConsumerKey) -> bool {
         let Some(attached) = self.consumers.remove(&key) else { return false };
         self.with_room.remove(&attached.place());
@@ -125,7 +125,7 @@ impl Dispatcher {
         }
     }
 
-    /// Consumers that rest have room again, until their next return is counted. Gives whether any rested.
+    /// Consumers that rest have room again, until their next return is counted. Returns whether any rested.
     ///
     /// It is all the room of all of them: what they cannot take is handed out first, and may fill any less.
     pub fn wake(&mut self) -> bool {

@@ -4,7 +4,7 @@ use super::{Archive, ArchiveError};
 use crate::{ClusterRecord, Put};
 
 impl Archive {
-    /// Says whose archive it is; once. Gives who it is of.
+    /// Says whose archive it is; once. Returns who it is of.
     ///
     /// # Errors
     ///

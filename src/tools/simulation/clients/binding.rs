@@ -51,7 +51,7 @@ impl Clients {
 }
 
 impl Producer<'_> {
-    /// Publishes what this binding takes. Gives whether it was routed; nothing where that is not told.
+    /// Publishes what this binding takes. Returns whether it was routed; nothing where that is not told.
     async fn route(&self, by: &BindingDeclaration, queue: u32, id: MessageId) -> Option<bool> {
         let (exchange, routing_key) = (by.source.clone(), by.routing_key.clone());
         let message = Message { exchange, routing_key, ..content(queue, id, 0) };

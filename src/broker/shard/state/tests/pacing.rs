@@ -25,7 +25,7 @@ impl Backlog {
         Self { state, told, index: 1 }
     }
 
-    /// Gives back each batch that comes, but for the messages that it takes. Gives how many deliveries that were.
+    /// Gives back each batch that comes, but for the messages that it takes. Returns how many deliveries that were.
     fn consume(&mut self, takes: impl Fn(u64) -> bool) -> usize {
         let mut deliveries = 0;
         for _ in 0..BATCHES {
@@ -51,7 +51,7 @@ impl Backlog {
         deliveries
     }
 
-    /// Each of these consumers ends, what it held comes back, and the next one begins. Gives how many of them held something.
+    /// Each of these consumers ends, what it held comes back, and the next one begins. Returns how many of them held something.
     fn crash(&mut self, consumers: std::ops::Range<u64>) -> usize {
         let mut served = 0;
         for consumer in consumers {

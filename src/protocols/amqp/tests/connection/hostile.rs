@@ -119,7 +119,7 @@ async fn frames_of_who_was_not_let_in_are_small_until_it_is_gone() {
     assert!(begun.elapsed() < Duration::from_secs(1));
 }
 
-/// Sends a method over and over, until that is a MiB or the socket is closed. Gives how many bytes were taken.
+/// Sends a method over and over, until that is a MiB or the socket is closed. Returns how many bytes were taken.
 async fn flood(client: &mut Client, method: Method) -> usize {
     let mut out = BytesMut::new();
     codec::put_method(&mut out, 0, &method);

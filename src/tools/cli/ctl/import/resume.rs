@@ -19,7 +19,7 @@ impl Known {
     }
 
     /// Adds messages that were being acknowledged, all at once: RabbitMQ has taken that or not. How many messages it has
-    /// now, beside how many it must have where it has not, says which. Gives how many may come twice, as that is not known.
+    /// now, beside how many it must have where it has not, says which. Returns how many may come twice, as that is not known.
     pub(super) fn add_confirmed(&mut self, digests: Vec<Digest>, now: u64, unless_taken: u64) -> usize {
         if now == unless_taken {
             self.0.extend(digests);
@@ -44,7 +44,7 @@ impl Known {
         found.map(|at| self.0.remove(at)).is_some()
     }
 
-    /// There are no more messages. Gives how many have not come, and may come twice: a program has got them, and may give
+    /// There are no more messages. Returns how many have not come, and may come twice: a program has got them, and may give
     /// them back. They are not waited for any longer, as another message may have the same digest by then.
     #[must_use]
     pub(super) fn forget(&mut self) -> usize {
