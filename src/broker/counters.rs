@@ -35,7 +35,7 @@ impl From<Settlement> for Count {
     fn from(settlement: Settlement) -> Self {
         match settlement {
             Settlement::Accept => Self::Acknowledged,
-            Settlement::Requeue => Self::Requeued,
+            Settlement::Requeue | Settlement::Fail => Self::Requeued,
             Settlement::Discard => Self::Discarded,
         }
     }

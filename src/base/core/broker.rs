@@ -1,13 +1,13 @@
 //! The port: what a client may ask of a node.
 
-use std::{future::Future, num::NonZeroU16, sync::Arc};
+use std::{future::Future, num::NonZeroU16, sync::Arc, time::Duration};
 
 use bytestring::ByteString;
 
 use crate::{
-    BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeDeclaration, ExchangeName, Identity,
-    LogFilter, LogPosition, Login, LoginRefused, Message, QueueDeclaration, QueueName, Refusal, Settlement, Share,
-    VirtualHostName,
+    BindingDeclaration, Committed, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeBinding, ExchangeDeclaration,
+    ExchangeName, Identity, LogFilter, LogPosition, Login, LoginRefused, Message, QueueDeclaration, QueueName, Refusal,
+    RoutingKey, Settlement, Share, Transaction, VirtualHostName,
 };
 
 /// A node, as front ends see it. Cheap to clone.
@@ -200,4 +200,55 @@ pub trait Session: Send + Sync + 'static {
     /// Settles deliveries. In order for each queue, and not waited for; a delivery that is settled already is passed over.
     /// So is one that was taken back and has come again since, unless it is accepted.
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement);
+
+    /// Binds an exchange to another; once more is no error.
+    fn bind_exchange(&self, _binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send {
+        async { Err(not_supported()) }
+    }
+
+    /// Removes a binding between exchanges; no error where it is not there.
+    fn unbind_exchange(&self, _binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send {
+        async { Err(not_supported()) }
+    }
+
+    /// Routes the publishes of a transaction, and makes them and its settlements take effect in all queues, or in none.
+    ///
+    /// After [`Refusal::Unavailable`], and where the future is dropped, the outcome is unknown: it is still all or nothing.
+    /// After any other refusal nothing has taken effect. Either way the deliveries are the session's from this call on: it
+    /// requeues them unless the transaction commits.
+    fn commit(&self, _transaction: Transaction) -> impl Future<Output = Result<Committed, Refusal>> + Send {
+        async { Err(not_supported()) }
+    }
+
+    /// How long a delivery may stay unsettled, by the present rules of its queue; none where there is no limit. The front end
+    /// enforces it. This reads the catalogue, so it is not to be asked for each delivery.
+    fn consumer_timeout(&self, _delivery: DeliveryId) -> Option<Duration> {
+        None
+    }
+
+    /// Returns an address for direct replies, which begins with `amq.rabbitmq.reply-to.`. What any client of the virtual host
+    /// publishes to the default exchange with that key comes as [`Event::Reply`](crate::Event::Reply), at most once. A channel
+    /// has one address at a time.
+    fn open_replies(&self, _channel: u16) -> impl Future<Output = Result<RoutingKey, Refusal>> + Send {
+        async { Err(not_supported()) }
+    }
+
+    /// Gives up a channel's address for direct replies, if it has one.
+    fn close_replies(&self, _channel: u16) {}
+
+    /// Counts a channel that the client opens, until [`Session::close_channel`] or the session's end.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Forbidden`] where the user has reached its limit of channels.
+    fn open_channel(&self) -> Result<(), Refusal> {
+        Ok(())
+    }
+
+    /// A channel that was counted is closed.
+    fn close_channel(&self) {}
+}
+
+fn not_supported() -> Refusal {
+    Refusal::NotSupported { reason: "this broker does not support that".into() }
 }

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ExchangeName, LogDeclaration, QueueName, RoutingKey};
+use crate::{ExchangeName, Headers, LogDeclaration, QueueAttributes, QueueName, RoutingKey};
 
 /// How an exchange routes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -15,6 +15,8 @@ pub enum ExchangeKind {
     Fanout,
     /// To the queues whose binding pattern (`*` one word, `#` any number) matches the routing key.
     Topic,
+    /// To the queues whose binding arguments match the headers.
+    Headers,
 }
 
 /// The text names no kind of exchange that there is.
@@ -30,6 +32,7 @@ impl FromStr for ExchangeKind {
             "direct" => Ok(Self::Direct),
             "fanout" => Ok(Self::Fanout),
             "topic" => Ok(Self::Topic),
+            "headers" => Ok(Self::Headers),
             _ => Err(UnknownExchangeKind(text.to_owned())),
         }
     }
@@ -41,6 +44,7 @@ impl fmt::Display for ExchangeKind {
             Self::Direct => "direct",
             Self::Fanout => "fanout",
             Self::Topic => "topic",
+            Self::Headers => "headers",
         })
     }
 }
@@ -58,6 +62,10 @@ pub struct ExchangeDeclaration {
     pub auto_delete: bool,
     /// Clients may not publish to it.
     pub internal: bool,
+    /// The exchange that gets what no binding of this one matches.
+    pub alternate: Option<ExchangeName>,
+    /// It keeps a message that has a delay, and routes it when that is over: RabbitMQ's `x-delayed-message`.
+    pub delayed: bool,
 }
 
 /// A queue that a client wants to be there.
@@ -75,6 +83,8 @@ pub struct QueueDeclaration {
     pub mirrors: Option<u8>,
     /// It is a log; then it must be durable, and neither exclusive nor deleted by itself.
     pub log: Option<LogDeclaration>,
+    /// Its rules; a log has none.
+    pub attributes: QueueAttributes,
 }
 
 /// Messages of `source` whose key matches `routing_key` go to `queue`.
@@ -86,4 +96,19 @@ pub struct BindingDeclaration {
     pub queue: QueueName,
     /// The key or pattern.
     pub routing_key: RoutingKey,
+    /// What a headers exchange matches, with `x-match`. Other exchanges ignore them.
+    pub arguments: Headers,
+}
+
+/// Messages of `source` that match are routed by `destination` too.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct ExchangeBinding {
+    /// The exchange that they come from.
+    pub source: ExchangeName,
+    /// The exchange that they go to.
+    pub destination: ExchangeName,
+    /// The key or pattern.
+    pub routing_key: RoutingKey,
+    /// As [`BindingDeclaration::arguments`].
+    pub arguments: Headers,
 }

@@ -48,8 +48,18 @@ pub enum Settlement {
     Accept,
     /// Back into the queue, at its old place, marked as redelivered.
     Requeue,
+    /// The same, and it counts against the delivery limit.
+    Fail,
     /// Not wanted: dead-lettered where the queue says so, else dropped.
     Discard,
+}
+
+impl Settlement {
+    /// Whether the message goes back into its queue.
+    #[must_use]
+    pub fn requeues(self) -> bool {
+        matches!(self, Self::Requeue | Self::Fail)
+    }
 }
 
 /// What became of a publish that asked to be confirmed.
@@ -86,6 +96,15 @@ pub enum Event {
         channel: u16,
         /// The consumer.
         consumer: ConsumerId,
+    },
+    /// A direct reply: see [`Session::open_replies`](crate::Session::open_replies). It is not settled.
+    Reply {
+        /// The channel whose address it was sent to.
+        channel: u16,
+        /// The reply; its routing key is that address.
+        message: Box<Message>,
+        /// The memory that it takes, where that is counted: to be kept until the client has it.
+        memory: Option<Arc<Share>>,
     },
     /// Publishing waits from now on, for this reason.
     Blocked(String),

@@ -12,6 +12,10 @@
 //! | `broker.rs` | [`Broker`] and [`Session`]: the port |
 //! | `event.rs` | what a session tells its client unasked: deliveries, confirms, alarms |
 //! | `message.rs` | [`Message`]: one type for all protocols |
+//! | `annotations.rs` | [`Annotations`]: priority, time to live, further keys and deaths of a message |
+//! | `headers.rs` | [`Headers`]: what a headers exchange compares |
+//! | `attributes.rs` | [`QueueAttributes`]: the rules of a queue |
+//! | `transaction.rs` | [`Transaction`]: publishes and settlements that take effect together |
 //! | `memory.rs` | [`Memory`]: one budget for what clients have under way |
 //! | `declaration.rs` | exchanges, queues and bindings as a client declares them |
 //! | `log.rs` | queues that are logs: what is kept of them, and where their consumers begin |
@@ -24,9 +28,12 @@
 //!
 //! Invariant: nothing here knows of a protocol, a disk or a network.
 
+mod annotations;
+mod attributes;
 mod broker;
 mod declaration;
 mod event;
+mod headers;
 mod identity;
 mod lately;
 mod log;
@@ -36,12 +43,18 @@ mod name;
 mod places;
 mod refusal;
 mod room;
+mod transaction;
 
+pub use annotations::{Annotations, Death, DeathReason};
+pub use attributes::{DeadLetterStrategy, MAX_DELAY, MAX_TTL, Order, Overflow, QueueAttributes, QueueType};
 pub use broker::{Broker, Gotten, Published, QueueState, Session, Subscription, Tag};
-pub use declaration::{BindingDeclaration, ExchangeDeclaration, ExchangeKind, QueueDeclaration, UnknownExchangeKind};
+pub use declaration::{
+    BindingDeclaration, ExchangeBinding, ExchangeDeclaration, ExchangeKind, QueueDeclaration, UnknownExchangeKind,
+};
 pub use event::{
     Confirmation, ConsumerId, Delivery, DeliveryId, Event, EventReceiver, EventSender, Settlement, events,
 };
+pub use headers::{HeaderReader, HeaderValue, Headers};
 pub use identity::{Credentials, Identity, Login, LoginRefused, counted_as};
 pub use lately::Lately;
 pub use log::{LogDeclaration, LogFilter, LogKey, LogPosition};
@@ -51,5 +64,6 @@ pub use name::{ExchangeName, InvalidName, MAX_NAME_BYTES, QueueName, RoutingKey,
 pub use places::{Lost, MostPlaces, NoPlace, Place, Places, unless_lost};
 pub use refusal::{Kind, Refusal};
 pub use room::is_mostly_empty;
+pub use transaction::{Committed, Transaction};
 
 pub use bytestring::ByteString;

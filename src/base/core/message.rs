@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{ExchangeName, RoutingKey};
+use crate::{Annotations, ExchangeName, RoutingKey};
 
 /// How the bytes of [`Properties`] are to be read. Part of what is stored: numbers never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,12 +47,18 @@ pub struct Message {
     pub properties: Properties,
     /// The content, never looked into.
     pub body: Bytes,
+    /// What routing and queues act upon; most messages have none.
+    pub annotations: Option<Box<Annotations>>,
 }
 
 impl Message {
     /// Bytes of content, properties and names: what flow control counts.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.body.len() + self.properties.bytes.len() + self.exchange.as_str().len() + self.routing_key.as_str().len()
+        self.body.len()
+            + self.properties.bytes.len()
+            + self.exchange.as_str().len()
+            + self.routing_key.as_str().len()
+            + self.annotations.as_deref().map_or(0, Annotations::size)
     }
 }

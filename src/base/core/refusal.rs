@@ -38,7 +38,7 @@ pub enum Refusal {
     },
     /// It is there, but is not what was declared.
     #[error(
-        "inequivalent arg '{argument}' for {kind} '{name}' in vhost '{virtual_host}': received '{received}' but current is '{current}'"
+        "inequivalent arg '{argument}' for {kind} '{name}' in vhost '{virtual_host}': received {received} but current is {current}"
     )]
     Inequivalent {
         /// What was declared.
@@ -49,7 +49,7 @@ pub enum Refusal {
         virtual_host: String,
         /// Which of its attributes differs.
         argument: &'static str,
-        /// What the client wants.
+        /// What the client wants, as RabbitMQ says it: `'2'`, `none`, or `the value '2' of type 'signedint'`.
         received: String,
         /// What is.
         current: String,

@@ -279,7 +279,7 @@ impl Holds {
                 held.messages.iter().map(|(message, hold)| (*message, hold)).collect();
             messages.sort_unstable_by_key(|(message, _)| *message);
             for (message, hold) in messages {
-                let given_back = hold.settling == Some(Settlement::Requeue);
+                let given_back = hold.settling.is_some_and(Settlement::requeues);
                 let claimed = Claimed { holding: hold.holding(message), given_back };
                 let of_consumer = by_consumer.entry(hold.consumer).or_default();
                 of_consumer.push(claimed);

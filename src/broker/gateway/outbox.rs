@@ -401,6 +401,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from(vec![0; bytes]),
+            annotations: None,
         };
         outbox.push(by, waiter, |commands| commands.enqueue(QueueId::MIN, &message));
     }

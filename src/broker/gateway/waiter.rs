@@ -265,6 +265,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from_static(text.as_bytes()),
+            annotations: None,
         }
     }
 

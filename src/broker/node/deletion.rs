@@ -465,8 +465,15 @@ mod tests {
             host.queues.get_mut("q").unwrap().auto_delete = true;
         }
         let (session, name) = (session_at(&node), QueueName::new("q").unwrap());
-        let other =
-            QueueDeclaration { name, durable: true, exclusive: false, auto_delete: false, mirrors: None, log: None };
+        let other = QueueDeclaration {
+            name,
+            durable: true,
+            exclusive: false,
+            auto_delete: false,
+            mirrors: None,
+            log: None,
+            attributes: <_>::default(),
+        };
         apply(&node, queue.shard, 1, |commands| commands.create(queue.id)).await;
         let refused = session.declare_queue(other.clone()).await;
         assert!(matches!(refused, Err(Refusal::Inequivalent { .. })), "{refused:?}");

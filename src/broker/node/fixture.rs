@@ -300,5 +300,6 @@ pub(super) fn message() -> Message {
         routing_key: RoutingKey::new("q").unwrap(),
         properties: Properties::default(),
         body: Bytes::from_static(b"m"),
+        annotations: None,
     }
 }

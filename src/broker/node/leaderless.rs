@@ -184,7 +184,15 @@ mod tests {
     }
 
     fn declaration() -> QueueDeclaration {
-        QueueDeclaration { name: name(), durable: true, exclusive: false, auto_delete: false, mirrors: None, log: None }
+        QueueDeclaration {
+            name: name(),
+            durable: true,
+            exclusive: false,
+            auto_delete: false,
+            mirrors: None,
+            log: None,
+            attributes: <_>::default(),
+        }
     }
 
     fn subscription() -> Subscription {

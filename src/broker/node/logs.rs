@@ -311,6 +311,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body,
+            annotations: None,
         };
         let replica = node.replica(queue.shard).unwrap();
         for sequence in 1..=2 {
@@ -530,7 +531,15 @@ mod tests {
     /// The first partition of that topic, as a client declares it to keep so many bytes.
     fn partition(bytes: u64) -> QueueDeclaration {
         let (name, log) = (QueueName::new("life-0").unwrap(), Some(LogDeclaration { age: None, bytes: Some(bytes) }));
-        QueueDeclaration { name, durable: true, exclusive: false, auto_delete: false, mirrors: None, log }
+        QueueDeclaration {
+            name,
+            durable: true,
+            exclusive: false,
+            auto_delete: false,
+            mirrors: None,
+            log,
+            attributes: <_>::default(),
+        }
     }
 
     #[tokio::test]

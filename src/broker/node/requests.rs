@@ -302,7 +302,7 @@ impl Inner {
         self.outbox(shard).push_with(self, |commands| {
             match how {
                 Settlement::Accept => commands.accept(queue, &messages),
-                Settlement::Requeue => commands.requeue(queue, self.id(), &held),
+                Settlement::Requeue | Settlement::Fail => commands.requeue(queue, self.id(), &held),
                 Settlement::Discard => commands.discard(queue, &messages),
             }
             Some(Waiter::Settled { queue, messages: held })

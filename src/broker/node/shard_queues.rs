@@ -169,6 +169,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from_static(b"m"),
+            annotations: None,
         };
         let replica = node.replica(queue.shard).unwrap();
         // More messages than are cleared at a time, and then their deletion.

@@ -63,7 +63,7 @@ impl Pace {
     /// The session has done this with messages of a queue.
     pub(crate) fn note(&self, settlement: Settlement) {
         let returns = match settlement {
-            Settlement::Requeue => self.returns.load(Ordering::Relaxed).saturating_add(1),
+            Settlement::Requeue | Settlement::Fail => self.returns.load(Ordering::Relaxed).saturating_add(1),
             Settlement::Accept | Settlement::Discard => 0,
         };
         self.returns.store(returns, Ordering::Relaxed);
@@ -137,6 +137,7 @@ mod tests {
             source: ExchangeName::new(exchange.to_owned()).unwrap(),
             queue: QueueName::new("q").unwrap(),
             routing_key: RoutingKey::new(key.to_owned()).unwrap(),
+            arguments: <_>::default(),
         }
     }
 

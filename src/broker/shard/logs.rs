@@ -353,6 +353,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::new(),
+            annotations: None,
         };
         let places = [1, 2, 3].map(|entry| (entry, Location { entry, ordinal: 0 }));
         let read = |second: io::ErrorKind| {
@@ -381,6 +382,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from_static(b"small"),
+            annotations: None,
         };
         let (mut logs, mut machine) = (Logs::default(), ShardMachine::new(None));
         let _changes = logs.changes(LOG, &machine).unwrap();

@@ -128,7 +128,7 @@ pub(crate) fn message(
     };
     let exchange = ExchangeName::new(publish.exchange)?;
     let routing_key = RoutingKey::new(publish.routing_key)?;
-    Ok((Message { exchange, routing_key, properties, body }, partition))
+    Ok((Message { exchange, routing_key, properties, body, annotations: None }, partition))
 }
 
 fn partition(properties: &Bytes) -> Result<Option<u32>, Exception> {

@@ -20,6 +20,8 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             Event::Confirms { channel, confirms } => self.on_confirms(channel, confirms),
             Event::ConsumerGone { channel, consumer } => self.on_consumer_gone(channel, consumer),
             Event::Blocked(reason) => self.on_alarm(Some(reason)),
+            // No address for replies is asked for.
+            Event::Reply { .. } => {}
             Event::Unblocked => self.on_alarm(None),
             Event::Closing(reason) => return Err(Exception::forced(&reason).into()),
         }
@@ -224,6 +226,7 @@ mod tests {
             routing_key: RoutingKey::new("a.b").unwrap(),
             properties: Properties::default(),
             body: bytes::Bytes::new(),
+            annotations: None,
         };
         let id = DeliveryId { shard: 1, queue: NonZeroU64::MIN, message: 1, returns: 0, reader: None };
         let mut output = Output::default();

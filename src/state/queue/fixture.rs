@@ -41,6 +41,7 @@ pub(crate) fn message(body: &str) -> Message {
         routing_key: RoutingKey::new("q").expect("a letter is a routing key"),
         properties: Properties::default(),
         body: Bytes::copy_from_slice(body.as_bytes()),
+        annotations: None,
     }
 }
 

@@ -27,7 +27,7 @@ pub fn decode(bytes: Bytes) -> Result<Message, Malformed> {
     let format = PropertyFormat::from_number(number)
         .ok_or(Malformed::Unknown { field: "property format", value: number.into() })?;
     let properties = Properties { format, bytes: from.bytes("properties")? };
-    Ok(Message { exchange, routing_key, properties, body: from.bytes("body")? })
+    Ok(Message { exchange, routing_key, properties, body: from.bytes("body")?, annotations: None })
 }
 
 #[cfg(test)]
@@ -41,6 +41,7 @@ mod tests {
             routing_key: RoutingKey::new("a.b").unwrap(),
             properties: Properties { format: PropertyFormat::Amqp091, bytes: Bytes::from_static(&[1, 2]) },
             body: Bytes::from_static(b"body"),
+            annotations: None,
         };
         let mut out = Vec::new();
         encode(&message, &mut out);

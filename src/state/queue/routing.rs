@@ -113,7 +113,7 @@ impl<Q: Copy + Ord> Exchange<Q> {
 
     fn route_without_patterns(&self, key: &str, queues: &mut Vec<Q>) {
         match self.kind {
-            ExchangeKind::Fanout => queues.extend(self.everyone.keys()),
+            ExchangeKind::Fanout | ExchangeKind::Headers => queues.extend(self.everyone.keys()),
             ExchangeKind::Direct | ExchangeKind::Topic => queues.extend(self.exact.get(key).into_iter().flatten()),
         }
     }

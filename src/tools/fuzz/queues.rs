@@ -48,6 +48,7 @@ pub(crate) fn logs() -> Vec<Vec<u8>> {
         routing_key: RoutingKey::new("q").expect("a letter is a key"),
         properties: Properties::default(),
         body: Bytes::from_static(b"hello"),
+        annotations: None,
     };
     let writes: [&dyn Fn(&mut CommandWriter); 7] = [
         &|commands| (0..3).for_each(|_| commands.enqueue(QUEUE, &message)),

@@ -451,6 +451,7 @@ fn plain(queue: u32) -> QueueDeclaration {
         auto_delete: false,
         mirrors: None,
         log: reading::kept(queue),
+        attributes: <_>::default(),
     }
 }
 
@@ -467,6 +468,7 @@ fn content(queue: u32, id: MessageId, padding: u64) -> Message {
         routing_key: RoutingKey::new(name(queue).to_string()).expect("a queue's name is a routing key"),
         properties: Properties::default(),
         body: Bytes::from(body),
+        annotations: None,
     }
 }
 

@@ -77,6 +77,7 @@ pub(crate) fn not_found(kind: Kind, name: &str) -> Refusal {
 }
 
 fn inequivalent(kind: Kind, name: &str, argument: &'static str, received: String, current: String) -> Refusal {
+    let (received, current) = (format!("'{received}'"), format!("'{current}'"));
     Refusal::Inequivalent { kind, name: name.to_owned(), virtual_host: "/".to_owned(), argument, received, current }
 }
 
@@ -93,6 +94,8 @@ impl State {
                     durable: true,
                     auto_delete: false,
                     internal: false,
+                    alternate: None,
+                    delayed: false,
                 };
                 Some((name, exchange))
             })
@@ -310,7 +313,7 @@ impl State {
             .filter(|binding| binding.source == *name)
             .filter(|binding| match exchange.kind {
                 ExchangeKind::Direct => binding.routing_key.as_str() == key,
-                ExchangeKind::Fanout => true,
+                ExchangeKind::Fanout | ExchangeKind::Headers => true,
                 ExchangeKind::Topic => matches(binding.routing_key.as_str(), key),
             })
             .map(|binding| binding.queue.clone())
@@ -497,7 +500,7 @@ impl State {
                 continue;
             };
             let Some(handed_out) = queue.handed_out.remove(&id.message) else { continue };
-            if settlement == Settlement::Requeue {
+            if settlement.requeues() {
                 let stored = Stored { redelivered: true, ..handed_out.stored };
                 let at = queue.ready.partition_point(|other| other.place < stored.place);
                 queue.ready.insert(at, stored);

@@ -15,7 +15,10 @@ fn main() -> anyhow::Result<()> {
             });
             let drifted: Vec<_> = drifted.map(|file| file.path.to_string()).collect();
             if !drifted.is_empty() {
-                bail!("not what the types in src/kubernetes/api would make: {}; run `cargo xtask fix`", drifted.join(", "));
+                bail!(
+                    "not what the types in src/kubernetes/api would make: {}; run `cargo xtask fix`",
+                    drifted.join(", ")
+                );
             }
         }
         Some("--write") => {

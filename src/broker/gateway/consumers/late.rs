@@ -156,6 +156,7 @@ mod tests {
             routing_key: RoutingKey::new("q").unwrap(),
             properties: Properties::default(),
             body: Bytes::from(vec![0; body]),
+            annotations: None,
         };
         let mut bytes = BytesMut::new();
         encode_message(&message, &mut bytes);

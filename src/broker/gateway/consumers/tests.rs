@@ -156,6 +156,7 @@ fn message(bytes: usize) -> Message {
         routing_key: RoutingKey::new("q").unwrap(),
         properties: Properties::default(),
         body: Bytes::from(vec![0; bytes]),
+        annotations: None,
     }
 }
 

@@ -281,6 +281,7 @@ async fn an_exclusive_queue_is_locked_also_at_a_broker_that_knows_only_an_earlie
             source: ExchangeName::new("amq.direct").unwrap(),
             queue: queue("q").name,
             routing_key: RoutingKey::new("key").unwrap(),
+            arguments: <_>::default(),
         };
         let mut both =
             Box::pin(futures::future::join(behind.session.bind(binding()), behind.session.unbind(binding())));
@@ -422,6 +423,7 @@ async fn a_bind_is_refused_at_a_broker_that_does_not_get_the_binding() {
             source: ExchangeName::new("amq.direct").unwrap(),
             queue: queue("q").name,
             routing_key: RoutingKey::new(MARK.repeat(2)).unwrap(),
+            arguments: <_>::default(),
         };
         let bound = behind.session.bind(binding).await;
         let is_behind = matches!(&bound, Err(Refusal::Unavailable { reason }) if reason.contains("have the change"));

@@ -18,14 +18,22 @@ fn alone(name: &str) -> QueueDeclaration {
 
 fn to_events(queue: &str) -> BindingDeclaration {
     let (source, routing_key) = (ExchangeName::new("events").unwrap(), RoutingKey::new("k").unwrap());
-    BindingDeclaration { source, queue: name(queue), routing_key }
+    BindingDeclaration { source, queue: name(queue), routing_key, arguments: <_>::default() }
 }
 
 impl Client {
     /// Declares an exchange that goes with its last binding.
     async fn declare_events(&self) {
         let (name, kind) = (ExchangeName::new("events").unwrap(), ExchangeKind::Fanout);
-        let exchange = ExchangeDeclaration { name, kind, durable: false, auto_delete: true, internal: false };
+        let exchange = ExchangeDeclaration {
+            name,
+            kind,
+            durable: false,
+            auto_delete: true,
+            internal: false,
+            alternate: None,
+            delayed: false,
+        };
         self.session.declare_exchange(exchange).await.unwrap();
     }
 
@@ -110,7 +118,11 @@ async fn nothing_is_confirmed_into_a_queue_that_is_gone_though_the_catalogue_can
         let exchange = ExchangeName::new("amq.fanout").unwrap();
         for queue in [name("q"), name("other12")] {
             let (source, routing_key) = (exchange.clone(), RoutingKey::new("q").unwrap());
-            client.session.bind(BindingDeclaration { source, queue, routing_key }).await.unwrap();
+            client
+                .session
+                .bind(BindingDeclaration { source, queue, routing_key, arguments: <_>::default() })
+                .await
+                .unwrap();
         }
         let consumer = client.consume("q", 1).await;
         cluster.stop(1).await;
@@ -271,6 +283,7 @@ async fn a_queue_is_locked_for_who_unbinds_it_from_elsewhere_or_wants_it_alone()
             source: ExchangeName::new("amq.direct").unwrap(),
             queue: name("mine"),
             routing_key: RoutingKey::new("k").unwrap(),
+            arguments: <_>::default(),
         };
         owner.session.bind(binding()).await.unwrap();
         let unbound = other.session.unbind(binding()).await;

@@ -316,6 +316,7 @@ fn queue(name: &str) -> QueueDeclaration {
         auto_delete: false,
         mirrors: None,
         log: None,
+        attributes: <_>::default(),
     }
 }
 
@@ -339,6 +340,7 @@ fn message(queue: &str, body: &str) -> Message {
         routing_key: RoutingKey::new(queue.to_owned()).unwrap(),
         properties: Properties::default(),
         body: Bytes::from(body.to_owned()),
+        annotations: None,
     }
 }
 

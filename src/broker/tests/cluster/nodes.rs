@@ -266,7 +266,11 @@ async fn a_large_message_for_many_queues_is_not_copied_for_all_at_once() {
             let name = format!("q{number}");
             client.declare(&name).await;
             let (queue, routing_key) = (QueueName::new(name).unwrap(), RoutingKey::new("").unwrap());
-            client.session.bind(BindingDeclaration { source: fanout(), queue, routing_key }).await.unwrap();
+            client
+                .session
+                .bind(BindingDeclaration { source: fanout(), queue, routing_key, arguments: <_>::default() })
+                .await
+                .unwrap();
         }
         // Nothing takes effect without a majority.
         cluster.stop(1).await;

@@ -153,6 +153,7 @@ async fn bindings_are_made_as_long_as_there_is_memory_for_them() {
             source: ExchangeName::new("amq.topic").unwrap(),
             queue: QueueName::new("q").unwrap(),
             routing_key: RoutingKey::new(format!("{number}{}*", ".".repeat(250))).unwrap(),
+            arguments: <_>::default(),
         };
         for number in 0..10 {
             client.session.bind(long(number)).await.unwrap();
@@ -208,6 +209,8 @@ async fn exchanges_and_queues_are_made_as_long_as_there_is_memory_for_them() {
             durable: true,
             auto_delete: false,
             internal: false,
+            alternate: None,
+            delayed: false,
         };
         for number in 0..8 {
             client.session.declare_exchange(exchange(number)).await.unwrap();

@@ -185,7 +185,7 @@ async fn a_message_that_is_routed_anew_comes_to_more_queues_than_there_is_room_f
         let fanout = || ExchangeName::new("amq.fanout").unwrap();
         let binding = |name: &str| {
             let (queue, routing_key) = (QueueName::new(name).unwrap(), RoutingKey::new("").unwrap());
-            BindingDeclaration { source: fanout(), queue, routing_key }
+            BindingDeclaration { source: fanout(), queue, routing_key, arguments: <_>::default() }
         };
         first.declare("q").await;
         first.session.bind(binding("q")).await.unwrap();

@@ -14,7 +14,7 @@ async fn an_empty_queue_that_a_client_has_bound_stays_when_it_is_taken_out_of_it
             client.declare("billing").await;
             let (source, routing_key) = (ExchangeName::new("amq.direct").unwrap(), RoutingKey::new("bill").unwrap());
             let queue = QueueName::new("billing").unwrap();
-            let binding = BindingDeclaration { source: source.clone(), queue, routing_key };
+            let binding = BindingDeclaration { source: source.clone(), queue, routing_key, arguments: <_>::default() };
             client.session.bind(binding).await.unwrap();
             let life = |queues: &[&str]| {
                 let bindings = vec![Binding { source: "amq.direct".into(), routing_key: "life".into() }];

@@ -345,8 +345,15 @@ async fn a_topic_goes_without_another_exchange_that_a_client_made_by_its_name() 
         node.declare_topic(topic("life", &["paid"]), None).await.unwrap();
         let (name, kind) = (ExchangeName::new("life").unwrap(), ExchangeKind::Topic);
         client.session.delete_exchange(&name, false).await.unwrap();
-        let instead =
-            ExchangeDeclaration { name: name.clone(), kind, durable: true, auto_delete: false, internal: false };
+        let instead = ExchangeDeclaration {
+            name: name.clone(),
+            kind,
+            durable: true,
+            auto_delete: false,
+            internal: false,
+            alternate: None,
+            delayed: false,
+        };
         client.session.declare_exchange(instead).await.unwrap();
         node.remove_topic("/", "life", "o", true, false, None).await.unwrap();
         assert!(node.topics().await.unwrap().topics.is_empty());

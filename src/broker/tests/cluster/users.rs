@@ -96,8 +96,7 @@ async fn a_user_does_what_it_may_and_nothing_else() {
         let binding = BindingDeclaration {
             source: exchange("amq.topic"),
             queue: named("orders.eu"),
-            routing_key: RoutingKey::new("#".to_owned()).unwrap(),
-        };
+            routing_key: RoutingKey::new("#".to_owned()).unwrap(), arguments: <_>::default() };
         refused(session.bind(binding.clone()).await, &on("write", "queue", "orders.eu"));
         refused(session.unbind(binding).await, &on("write", "queue", "orders.eu"));
         let declared = ExchangeDeclaration {
@@ -105,8 +104,7 @@ async fn a_user_does_what_it_may_and_nothing_else() {
             kind: ExchangeKind::Topic,
             durable: true,
             auto_delete: false,
-            internal: false,
-        };
+            internal: false, alternate: None, delayed: false };
         refused(session.declare_exchange(declared).await, &on("configure", "exchange", "new"));
         refused(session.delete_exchange(&exchange("new"), false).await, &on("configure", "exchange", "new"));
         let unnamed = session.declare_queue(queue("")).await;
@@ -130,7 +128,12 @@ async fn who_may_not_write_is_refused_before_its_message_is_routed() {
         let owner = cluster.client(0).await;
         owner.declare("q").await;
         let routing_key = RoutingKey::new(format!("#.{}b.#", "a.".repeat(60))).unwrap();
-        let binding = BindingDeclaration { source: exchange("amq.topic"), queue: named("q"), routing_key };
+        let binding = BindingDeclaration {
+            source: exchange("amq.topic"),
+            queue: named("q"),
+            routing_key,
+            arguments: <_>::default(),
+        };
         owner.session.bind(binding).await.unwrap();
         cluster.node(0).declare_user(reader("a", "one"), None).await.unwrap();
         let client = opened(cluster.node(0), "one").await;

@@ -36,6 +36,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             durable: method.durable,
             auto_delete: method.auto_delete,
             internal: method.internal,
+            alternate: None,
+            delayed: false,
         };
         link.ask(number, session.declare_exchange(declaration), answer).await
     }

@@ -56,5 +56,6 @@ fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         source: convert::named_exchange(exchange)?,
         queue,
         routing_key: RoutingKey::new(routing_key)?,
+        arguments: <_>::default(),
     })
 }

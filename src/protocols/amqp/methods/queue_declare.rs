@@ -39,6 +39,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             auto_delete: method.auto_delete,
             mirrors: arguments.mirrors,
             log: arguments.log,
+            attributes: <_>::default(),
         };
         link.ask(number, session.declare_queue(declaration), declared).await
     }

@@ -23,7 +23,8 @@ impl Clients {
         let mut producer = Producer::new(self, publishes);
         let source = ExchangeName::new("amq.direct").expect("every virtual host has an exchange of this name");
         let key = RoutingKey::new(format!("key-{}", producer.number)).expect("a short word is a routing key");
-        let binding = BindingDeclaration { source, queue: name(queue), routing_key: key.clone() };
+        let binding =
+            BindingDeclaration { source, queue: name(queue), routing_key: key.clone(), arguments: <_>::default() };
         // Not among what was sent: it is never to come.
         let unwanted = MessageId { producer: producer.number, sequence: 1 };
         match producer.route(&binding, queue, unwanted).await {

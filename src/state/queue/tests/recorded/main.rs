@@ -213,5 +213,6 @@ fn message(queue: &str, number: u64) -> Message {
         routing_key: RoutingKey::new(queue).unwrap(),
         properties: Properties::default(),
         body: Bytes::from(format!("{queue} {number}")),
+        annotations: None,
     }
 }
