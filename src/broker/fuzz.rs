@@ -203,8 +203,11 @@ fn is_restored(machine: &CatalogueMachine) {
 /// Commands that a version wrote, and its snapshot after them.
 #[must_use]
 pub fn recorded_catalogue() -> (Vec<Vec<u8>>, Vec<u8>) {
-    let log = include_str!("catalogue/recorded/0.1.0.log");
-    (log.lines().map(from_hex).collect(), from_hex(include_str!("catalogue/recorded/0.1.0.snapshot").trim_end()))
+    let log = include_str!("../state/catalogue/recorded/0.1.0.log");
+    (
+        log.lines().map(from_hex).collect(),
+        from_hex(include_str!("../state/catalogue/recorded/0.1.0.snapshot").trim_end()),
+    )
 }
 
 fn from_hex(hex: &str) -> Vec<u8> {

@@ -13,11 +13,11 @@
 //! |---|---|
 //! | `node/` | [`Node`]: its life, its parts, and what it does when something changes |
 //! | `session.rs` | a client's session |
-//! | `access.rs`, `rights.rs` | what a session's user may do, and how that is said |
+//! | `access.rs` | what a session's user may do |
 //! | `refusal.rs` | what the catalogue denied, in the words of the port |
 //! | `gateway/` | this node's clients' side of the shards |
 //! | `shard/` | this node's replicas |
-//! | `catalogue/` | what there is: nodes, shards, exchanges, queues, users, topics |
+//! | `catalogue/` | this node's copy of the metadata, whose rules are in `ferrymq-catalogue` |
 //! | `archiving/` | what a node writes into its cluster's archive, and reads from another's |
 //! | `link/` | how nodes talk to each other |
 //! | `identity.rs` | who a node is |
@@ -40,7 +40,6 @@ mod identity;
 mod link;
 mod node;
 mod refusal;
-mod rights;
 mod session;
 mod shard;
 
@@ -49,6 +48,7 @@ pub use archiving::{
     SourceError, absent_shards,
 };
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
+use ferrymq_catalogue::rights;
 pub use ferrymq_replication::Timing;
 use ferrymq_replication::majority;
 pub use identity::IdentityError;

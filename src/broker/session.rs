@@ -30,7 +30,7 @@ use tokio::{
 use self::{exchanges::Promised, lists::Lists};
 use crate::{
     access::Access,
-    catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed},
+    catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed, find_queues},
     counters::Count,
     gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
     link::QueueCounts,
@@ -343,7 +343,7 @@ impl Session {
         self.access.to_publish(&self.node, users, &message.exchange)?;
         let names = || (message.exchange.to_string(), self.host.to_string());
         match routed {
-            Routed::To(queues) => queues.find(key).await.ok_or_else(|| unavailable("the broker is stopping")),
+            Routed::To(queues) => find_queues(queues, key).await.ok_or_else(|| unavailable("the broker is stopping")),
             Routed::NoExchange => {
                 let (name, virtual_host) = names();
                 Err(Refusal::NotFound { kind: Kind::Exchange, name, virtual_host })

@@ -1,79 +1,16 @@
-//! The catalogue: what there is. One Raft group that every node holds, and every node reads its own copy of.
+//! This node's copy of the cluster's metadata. Its records and rules are in `ferrymq-catalogue`.
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `records.rs` | what is kept of nodes, shards, exchanges, queues, users and topics |
-//! | `command.rs` | how it changes, and what it answers |
-//! | `state.rs` | [`Catalogue`]: all of it, and the routing that follows from it |
-//! | `apply.rs` | each command's effect |
-//! | `unchanged.rs` | commands of clients that would have none, and their answers |
-//! | `declared.rs` | the memory that exchanges, queues and bindings take |
-//! | `placement.rs` | which nodes hold which shards, and lead them |
-//! | `pools.rs` | each node's share of the shards with one number of mirrors |
-//! | `zones.rs` | how many mirrors of a shard one zone may have, and who votes in the catalogue |
-//! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
-//! | `unused.rs` | shards without queues that go, so that a node can be emptied |
-//! | `topics.rs` | the effect of declaring and removing a topic |
-//! | `comparisons.rs` | how topics differ from what there is, kept until something of them changes |
-//! | `mirrors.rs` | whether a topic gets, and has, the mirrors that it asks for |
-//! | `users.rs` | users that are declared, and what they may do |
-//! | `logs.rs` | queues that are logs, and the partitions of topics |
-//! | `partitions.rs` | where those partitions are, and which of them a message goes to |
-//! | `offsets.rs` | the offsets that logs skip, as they may have lost their ends |
-//! | `restoration.rs` | a cluster that begins with what another one had |
-//! | `parts.rs` | that one's catalogue, where it is too large for one command |
-//! | `changes.rs` | what the last entries have changed, for commands that come late |
-//! | `machine.rs` | the catalogue as a replicated machine |
-//! | `recorded.rs`, `recorded/` | logs of earlier versions, for tests: each version must make the same of them |
-//! | `timing.rs` | how long something takes, for tests |
+//! | `machine.rs` | the catalogue as the machine of a Raft group that every node holds |
+//! | `routing.rs` | runs costly matches on other threads |
 
-mod apply;
-mod changes;
-mod command;
-mod comparisons;
-mod declared;
-mod logs;
-mod lost;
 mod machine;
-mod mirrors;
-mod offsets;
-mod partitions;
-mod parts;
-mod placement;
-mod pools;
-#[cfg(test)]
-mod recorded;
-mod records;
-mod restoration;
-mod state;
-#[cfg(test)]
-mod timing;
-mod topics;
-mod unchanged;
-mod unused;
-mod users;
-mod zones;
+mod routing;
 
-pub(crate) use changes::Subject;
-pub(crate) use command::{Answer, Command, Denied};
-pub(crate) use declared::Declared;
-pub(crate) use logs::{MOST_PARTITIONS, Retention, TopicLogSpec, partition_name};
+pub(crate) use ferrymq_catalogue::*;
 pub(crate) use machine::CatalogueMachine;
-pub(crate) use offsets::{LEVEL_OF_SKIPPING, time_of_skipped};
-pub(crate) use placement::LEVEL_OF_SPREADING;
-pub(crate) use pools::LEVEL_OF_POOLS;
-pub(crate) use records::{
-    BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, ShardRecord, TopicBindingSpec, TopicQueueSpec,
-    TopicSpec, UserRecord,
-};
-pub(crate) use restoration::{
-    LEVEL_OF_RESTORING_AGAIN, NUMBERS_LEFT_OUT, Restoration, RestoredFormation, ShardSource, Upto,
-};
-pub(crate) use state::{Catalogue, Routed};
-pub(crate) use topics::MOST_OF_A_TOPIC;
-pub(crate) use unused::LEVEL_OF_REMOVAL;
-pub(crate) use users::{PermissionRecord, Standing, UserSpec};
-pub(crate) use zones::LEVEL_OF_MAJORITIES;
+pub(crate) use routing::find_queues;
 
 /// The catalogue's own group.
 pub(crate) const CATALOGUE_GROUP: u32 = 0;

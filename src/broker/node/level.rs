@@ -27,7 +27,7 @@ use ferrymq_core::Refusal;
 use ferrymq_replication::{Machine as _, NodeId};
 use tokio::time::timeout;
 
-use super::{Inner, requests::ATTEMPT};
+use super::{Inner, OUTGROWN, requests::ATTEMPT};
 use crate::{
     catalogue::{
         Catalogue, CatalogueMachine, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_REMOVAL,
@@ -37,16 +37,10 @@ use crate::{
     refusal::unavailable,
 };
 
-/// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 8;
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(super) const LEVEL_OF_RENEWAL: u32 = 3;
 /// That of a cluster that was never raised.
 const FIRST_LEVEL: u32 = 1;
-
-/// Why a broker does not go on that met what it does not know.
-pub(crate) const OUTGROWN: &str =
-    "this broker is too old: a newer version wrote what it does not know; start it with that version, or a later one";
 
 /// How a cluster comes to a level, once every broker is there and supports it. It brings those below it along.
 enum Reached {
@@ -77,21 +71,6 @@ impl Reached {
             Self::AtOnce => true,
             Self::Where(holds) => holds(catalogue),
             Self::ByCommand => false,
-        }
-    }
-}
-
-impl Command {
-    /// The level that a cluster must have before this is written, or gets by it. A new one says it here.
-    fn level(&self) -> u32 {
-        match self {
-            // Unknown to brokers from before there were levels.
-            Self::ShardGivenUp { .. } | Self::RestoreWithout { .. } | Self::GoOnWith { .. } => 1,
-            Self::DrainWithoutUnused { .. } => LEVEL_OF_REMOVAL,
-            Self::RestoreAgain { .. } => LEVEL_OF_RESTORING_AGAIN,
-            Self::SkipOffsets { .. } => LEVEL_OF_SKIPPING,
-            // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
-            _ => 0,
         }
     }
 }

@@ -134,9 +134,9 @@ mod willingness;
 pub use cluster_view::{ClusterView, NodeView, RestorationView, SafeToStop, ShardView};
 pub use declared_users::{User, UserDeclared, UserPermission, UserRefusal, UserView};
 pub(crate) use deletion::{Deletion, Only, QueuePlace, Way};
+pub use ferrymq_catalogue::LATEST_LEVEL;
+pub(crate) use ferrymq_catalogue::OUTGROWN;
 pub(crate) use inner::Inner;
-pub use level::LATEST_LEVEL;
-pub(crate) use level::OUTGROWN;
 #[cfg(feature = "simulation")]
 pub use looked_into::ReplicaState;
 pub use lost::ShardLoss;

@@ -10,7 +10,7 @@ use ferrymq_queue::QueueId;
 
 use super::Inner;
 use crate::{
-    catalogue::Routed,
+    catalogue::{Routed, find_queues},
     gateway::{Missed, Publisher, Several, Waiter, complete, refuse},
 };
 
@@ -83,7 +83,7 @@ impl Inner {
             routed => routed,
         });
         match routed.ok()? {
-            Routed::To(queues) => queues.find(key).await,
+            Routed::To(queues) => find_queues(queues, key).await,
             // As it would be refused if it came now.
             Routed::NoPartition { .. } => None,
             Routed::NoExchange | Routed::Internal => Some(Vec::new()),

@@ -190,7 +190,7 @@ impl Inner {
             return Err(refused("this broker has no data; ask one that has"));
         };
         // One that was started since has not heard what of its log was committed.
-        let known = open.group.with_all(CatalogueMachine::new().0).await.map_err(unreadable)?.catalogue;
+        let known = open.group.with_all(CatalogueMachine::new().0).await.map_err(unreadable)?.into_catalogue();
         let Some(own) = known.records.nodes.get(&membership.node) else {
             return Err(refused("this broker was not filled yet, and has nothing of its cluster; ask another one"));
         };
@@ -421,7 +421,7 @@ impl Inner {
     /// Whether this node refuses to go on with its cluster, as it was removed by all that is in its log.
     pub(super) async fn was_removed(&self) -> io::Result<bool> {
         let Some(open) = self.catalogue.get() else { return Ok(false) };
-        let known = open.group.with_all(CatalogueMachine::new().0).await?.catalogue;
+        let known = open.group.with_all(CatalogueMachine::new().0).await?.into_catalogue();
         Ok(known.records.nodes.get(&self.id()).is_some_and(|own| own.replaced))
     }
 

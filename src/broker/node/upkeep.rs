@@ -110,7 +110,7 @@ impl Inner {
         if last_voter <= newest {
             return Ok(());
         }
-        let known = group.with_all(CatalogueMachine::new().0).await?.catalogue;
+        let known = group.with_all(CatalogueMachine::new().0).await?.into_catalogue();
         // Also those between that do not vote yet: the next start looks only beyond the newest that is noted.
         peers.extend(known.records.nodes.range(newest + 1..=last_voter).map(|(id, node)| (*id, node.ordinal)));
         self.set_peers(peers).await;

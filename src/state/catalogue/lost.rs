@@ -16,7 +16,7 @@ const SHARDS_LEFT_OUT: u32 = 1 << 12;
 impl Catalogue {
     /// Puts a new shard in the place of one of which nothing is left. It has another number: what nodes know of the old one,
     /// its terms and what they sent to it, is not about this one.
-    pub(super) fn replace_shard(&mut self, lost: u32) -> Answer {
+    pub(crate) fn replace_shard(&mut self, lost: u32) -> Answer {
         let Some(record) = self.records.shards.remove(&lost) else { return Answer::Done };
         self.given_up.remove(&lost);
         self.records.next_shard += 1;
@@ -28,7 +28,7 @@ impl Catalogue {
     }
 
     /// Puts a new shard in the place of one of which too little is left. It begins with what this node has.
-    pub(super) fn give_up_shard(&mut self, lost: u32, left_on: u64) -> Answer {
+    pub(crate) fn give_up_shard(&mut self, lost: u32, left_on: u64) -> Answer {
         if self.records.shards.contains_key(&lost) {
             self.heirs.remove(&lost);
             self.replace_shard(lost);
@@ -43,7 +43,7 @@ impl Catalogue {
 
     /// Nobody else begins the shards that nodes were making of what they had, and are gone: they may have begun, and other mirrors
     /// may have all of them. They go on with what is left of them, as they were given up already.
-    pub(super) fn go_on_without(&mut self, is_gone: impl Fn(u64) -> bool) {
+    pub(crate) fn go_on_without(&mut self, is_gone: impl Fn(u64) -> bool) {
         for (id, shard) in &mut self.records.shards {
             if shard.first_voters.iter().any(|node| is_gone(*node)) && self.heirs.remove(id).is_some() {
                 shard.begun = true;
@@ -53,7 +53,7 @@ impl Catalogue {
     }
 
     /// Most nodes are lost for good, and these are left: others come in, as new ones, and take the places of those.
-    pub(super) fn go_on_with(&mut self, cluster_id: String, nodes: &BTreeSet<u64>) -> Answer {
+    pub(crate) fn go_on_with(&mut self, cluster_id: String, nodes: &BTreeSet<u64>) -> Answer {
         let records = &mut self.records;
         let there = records.nodes.iter().filter(|(_, node)| !node.replaced).map(|(id, _)| *id);
         let (left, gone): (Vec<u64>, Vec<u64>) = there.partition(|id| nodes.contains(id));
@@ -94,38 +94,38 @@ impl Catalogue {
 
     /// Whether a node at this place was replaced, and not as one of those that a person had the cluster go on without: their
     /// records have no UUID any more. None is forgotten while a shard has no leader.
-    pub(crate) fn was_replaced_unasked(&self, ordinal: u32) -> bool {
+    pub fn was_replaced_unasked(&self, ordinal: u32) -> bool {
         self.records.nodes.values().any(|node| node.ordinal == ordinal && node.replaced && !node.uuid.is_empty())
     }
 
     /// The queues that a shard is to have, and the number up to which it is to have no others. Nothing for one that was
     /// replaced: what is left of it may still take itself for the leader, and all that gets into its log is inherited.
-    pub(crate) fn wanted_in(&self, shard: u32) -> Option<(BTreeSet<u64>, u64)> {
+    pub fn wanted_in(&self, shard: u32) -> Option<(BTreeSet<u64>, u64)> {
         (!self.is_lost(shard)).then(|| (self.queues_of_shard(shard), self.records.next_queue))
     }
 
     /// Whether nobody needs any more what is left of a shard: it was replaced, and what took its place has begun.
-    pub(crate) fn is_done_with(&self, shard: u32) -> bool {
+    pub fn is_done_with(&self, shard: u32) -> bool {
         self.is_lost(shard) && !self.heirs.values().any(|lost| *lost == shard)
     }
 
     /// Whether a shard was replaced by another one, or removed: this copy knows that there was one of this number, and has none. That of
     /// the catalogue itself never is, and is in no list.
-    pub(crate) fn is_lost(&self, shard: u32) -> bool {
+    pub fn is_lost(&self, shard: u32) -> bool {
         (1..=self.records.next_shard).contains(&shard) && !self.records.shards.contains_key(&shard)
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use std::{collections::BTreeMap, sync::atomic::AtomicU32};
 
     use ferrymq_queue::QueueId;
 
     use super::*;
-    use crate::catalogue::{BindingRecord, CatalogueMachine, Command, NodeRecord, Routed};
+    use crate::{BindingRecord, Command, NodeRecord, Routed, StateMachine};
 
-    pub(in crate::catalogue) fn of(nodes: u32, default_mirrors: u8) -> Catalogue {
+    pub(crate) fn of(nodes: u32, default_mirrors: u8) -> Catalogue {
         let mut catalogue = Catalogue::default();
         let node = |ordinal| NodeRecord {
             ordinal,
@@ -160,14 +160,14 @@ pub(super) mod tests {
 
     #[test]
     fn what_is_left_of_a_shard_that_is_given_up_is_kept_until_the_one_in_its_place_has_begun_with_it() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = of(3, 2);
         machine.catalogue.apply(Command::ShardBegun { shard: 1 });
         for _ in 0..2 {
             assert_eq!(machine.catalogue.apply(Command::ShardGivenUp { shard: 1, left_on: 2 }), Answer::Done);
         }
         let saved = machine.saved();
-        machine = CatalogueMachine::new().0;
+        machine = StateMachine::default();
         machine.take(&saved).unwrap();
         let catalogue = &mut machine.catalogue;
         assert_eq!((catalogue.records.shards.len(), &catalogue.heirs), (12, &BTreeMap::from([(13, 1)])));
@@ -234,7 +234,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_cluster_that_goes_on_with_one_node_gives_others_the_places_of_those_that_are_lost() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = of(3, 3);
         let before = machine.catalogue.records.clone();
         let another = |ordinal| NodeRecord { ordinal, uuid: format!("another-{ordinal}"), ..before.nodes[&1].clone() };
@@ -244,7 +244,7 @@ pub(super) mod tests {
         assert!(matches!(machine.catalogue.apply(goes_on(7)), Answer::Denied(_)));
         assert_eq!(machine.catalogue.apply(goes_on(1)), Answer::Done);
         let saved = machine.saved();
-        machine = CatalogueMachine::new().0;
+        machine = StateMachine::default();
         machine.take(&saved).unwrap();
         let catalogue = &mut machine.catalogue;
         let is_alone = |shard: &ShardRecord| shard.begun && !shard.has_places() && shard.preferred == 1;

@@ -9,7 +9,7 @@ use super::{
 
 impl Catalogue {
     /// What a client's command would be answered now, where it is certain to leave all as it is.
-    pub(crate) fn answer_if_unchanged(&self, command: &Command) -> Option<Answer> {
+    pub fn answer_if_unchanged(&self, command: &Command) -> Option<Answer> {
         let found = |queue: &QueueRecord| Answer::Queue { id: queue.id, shard: queue.shard, made: false };
         match command {
             Command::DeclareExchange { virtual_host, name, exchange } => {
@@ -63,7 +63,7 @@ mod tests {
     use ferrymq_core::{ExchangeKind, LogDeclaration};
 
     use super::*;
-    use crate::catalogue::{ExchangeRecord, NodeRecord, Owner, Retention};
+    use crate::{ExchangeRecord, NodeRecord, Owner, Retention};
 
     fn commands() -> Vec<Command> {
         let host = || "/".to_owned();

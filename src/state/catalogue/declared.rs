@@ -13,17 +13,18 @@ const COPIES_OF_A_NAME: usize = 3;
 
 /// Something that a client has the catalogue keep.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Declared<'a> {
+pub enum Declared<'a> {
     /// By its name.
     Exchange(&'a str),
     /// By its name.
     Queue(&'a str),
+    /// A binding of a queue.
     Binding(&'a BindingRecord),
 }
 
 impl Declared<'_> {
     /// The memory that it takes on each node, about, where it shares none.
-    pub(crate) fn bytes(self) -> u64 {
+    pub fn bytes(self) -> u64 {
         match self {
             Self::Exchange(name) => (EXCHANGE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
             Self::Queue(name) => (QUEUE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
@@ -34,7 +35,7 @@ impl Declared<'_> {
 
 impl Catalogue {
     /// Whether it is there, or all that is counted with it takes less than so many bytes of memory.
-    pub(crate) fn has_room_for(&self, host: &str, declared: Declared<'_>, most: u64) -> bool {
+    pub fn has_room_for(&self, host: &str, declared: Declared<'_>, most: u64) -> bool {
         match declared {
             Declared::Exchange(name) => self.named_bytes < most || self.exchange(host, name).is_some(),
             Declared::Queue(name) => self.named_bytes < most || self.queue(host, name).is_some(),
@@ -47,7 +48,7 @@ impl Catalogue {
 
     /// How many bytes more all bindings take once a topic is declared so; 0 where as much goes as comes. What it has declared
     /// before is not counted, also where that is missing: it is mended however little room there is.
-    pub(crate) fn growth_by(&self, topic: &TopicSpec) -> u64 {
+    pub fn growth_by(&self, topic: &TopicSpec) -> u64 {
         let host = &topic.virtual_host;
         let Some(content) = self.records.virtual_hosts.get(host) else { return 0 };
         let before = self.records.topics.get(&(host.clone(), topic.name.clone()));
@@ -101,7 +102,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{Answer, Command, TopicBindingSpec, TopicQueueSpec, lost::tests::of};
+    use crate::{Answer, Command, TopicBindingSpec, TopicQueueSpec, lost::tests::of};
 
     /// Each of its queues is bound by all of these keys, to its own exchange and to `amq.topic`.
     fn topic(name: &str, queues: &[&str], keys: &[&str]) -> TopicSpec {

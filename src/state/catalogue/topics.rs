@@ -15,14 +15,14 @@ use super::{
 };
 
 /// The most queues of a topic, and the most that it is bound to: each of the queues is bound to each of those.
-pub(crate) const MOST_OF_A_TOPIC: usize = 256;
+pub const MOST_OF_A_TOPIC: usize = 256;
 
 /// The most differences that a topic's drift names. There can be any number, and an operator that cannot read one topic of the
 /// list looks after none of that cluster.
 const MOST_NAMED: usize = 8;
 
 impl Catalogue {
-    pub(super) fn declare_topic(&mut self, topic: TopicSpec, empty: &[String]) -> Answer {
+    pub(crate) fn declare_topic(&mut self, topic: TopicSpec, empty: &[String]) -> Answer {
         let before = match self.may_declare(&topic) {
             Ok(before) => before,
             Err(answer) => return *answer,
@@ -133,7 +133,7 @@ impl Catalogue {
     /// denied.
     ///
     /// While one is missing, the topic keeps the bindings that it has: the one that cannot be made may be meant in their place.
-    pub(crate) fn without_missing_sources(&self, topic: &TopicSpec) -> (TopicSpec, Option<String>) {
+    pub fn without_missing_sources(&self, topic: &TopicSpec) -> (TopicSpec, Option<String>) {
         let Some(missing) = topic.bindings.iter().find(|binding| !self.has_source(topic, binding)) else {
             return (topic.clone(), None);
         };
@@ -157,14 +157,14 @@ impl Catalogue {
     /// Who declares one of a topic's queues in another topic, where that queue is missing.
     ///
     /// To be asked before the topic is proposed: the command makes such a queue, and has the same effect in every version.
-    pub(crate) fn owner_of_missing_queue(&self, topic: &TopicSpec) -> Option<String> {
+    pub fn owner_of_missing_queue(&self, topic: &TopicSpec) -> Option<String> {
         let mut owners = self.other_owners(topic).into_iter();
         let (_, owner) = owners.find(|(queue, _)| self.queue(&topic.virtual_host, queue).is_none())?;
         Some(owner.clone())
     }
 
     /// The queues that a topic has, and has not by this declaration.
-    pub(crate) fn left_out(&self, topic: &TopicSpec) -> Vec<String> {
+    pub fn left_out(&self, topic: &TopicSpec) -> Vec<String> {
         let key = (topic.virtual_host.clone(), topic.name.clone());
         let Some(TopicRecord { spec: before }) = self.records.topics.get(&key) else { return Vec::new() };
         let kept: BTreeSet<&String> = topic.queues.iter().map(|queue| &queue.name).collect();
@@ -173,7 +173,7 @@ impl Catalogue {
 
     /// The queues of a topic that are there. What another topic or a client has made of such a name is not among them, where that
     /// shows.
-    pub(crate) fn own_queues(&self, topic: &TopicSpec) -> Vec<String> {
+    pub fn own_queues(&self, topic: &TopicSpec) -> Vec<String> {
         let owners = self.other_owners(topic);
         let is_as_declared = |name: &str| self.queue(&topic.virtual_host, name).is_some_and(|it| self.fits_a_topic(it));
         let own = topic.queues.iter().filter(|queue| !owners.contains_key(&queue.name) && is_as_declared(&queue.name));
@@ -187,7 +187,7 @@ impl Catalogue {
     }
 
     /// The bindings that there are of these of a topic's own queues to other exchanges, as the topic declares them.
-    pub(crate) fn bindings_from_others(&self, topic: &TopicSpec, queues: &BTreeSet<String>) -> Vec<BindingRecord> {
+    pub fn bindings_from_others(&self, topic: &TopicSpec, queues: &BTreeSet<String>) -> Vec<BindingRecord> {
         let Some(content) = self.records.virtual_hosts.get(&topic.virtual_host) else { return Vec::new() };
         let own: BTreeSet<String> = self.own_queues(topic).into_iter().filter(|name| queues.contains(name)).collect();
         let wanted = topic.wanted_bindings();
@@ -196,7 +196,7 @@ impl Catalogue {
     }
 
     /// Whether somebody else has bound a queue of a topic: to another exchange than the topic's, and not as its `bindings` say.
-    pub(crate) fn is_bound_by_others(&self, topic: &TopicSpec, queue: QueueId) -> bool {
+    pub fn is_bound_by_others(&self, topic: &TopicSpec, queue: QueueId) -> bool {
         let Some((host, name, _)) = self.queue_by_id(queue) else { return false };
         let Some(content) = self.records.virtual_hosts.get(host) else { return false };
         let others = self.exchanges_of(queue).filter(|exchange| *exchange != topic.name);
@@ -205,18 +205,18 @@ impl Catalogue {
     }
 
     /// Whether a topic is there, and is still of who declared it so.
-    pub(crate) fn has_topic(&self, topic: &TopicSpec) -> bool {
+    pub fn has_topic(&self, topic: &TopicSpec) -> bool {
         let record = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));
         record.is_some_and(|record| record.spec.owner_uid == topic.owner_uid)
     }
 
     /// Whether a topic's exchange is there. That of the next topic of its name is not it, nor what a client has made of that
     /// name, where that shows.
-    pub(crate) fn has_own_exchange(&self, topic: &TopicSpec) -> bool {
+    pub fn has_own_exchange(&self, topic: &TopicSpec) -> bool {
         self.has_topic(topic) && self.exchange(&topic.virtual_host, &topic.name) == Some(&exchange_of(topic))
     }
 
-    pub(super) fn remove_topic(&mut self, host: &str, name: &str, owner_uid: &str, delete: bool) -> Answer {
+    pub(crate) fn remove_topic(&mut self, host: &str, name: &str, owner_uid: &str, delete: bool) -> Answer {
         let key = (host.to_owned(), name.to_owned());
         if self.records.topics.get(&key).is_none_or(|record| record.spec.owner_uid != owner_uid) {
             return Answer::Gone { queues: Vec::new() };
@@ -252,7 +252,7 @@ impl Catalogue {
     }
 
     /// Finds the [drift](Self::drift) of a topic, at the cost of all its bindings.
-    pub(super) fn compare(&self, topic: &TopicSpec) -> String {
+    pub(crate) fn compare(&self, topic: &TopicSpec) -> String {
         let host = &topic.virtual_host;
         let (mut wrong, mut more) = (Vec::new(), 0_usize);
         let mut note = |difference: fmt::Arguments<'_>| {
@@ -314,7 +314,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{Command, NodeRecord, Owner, Retention, Routed, TopicQueueSpec, timing::fastest};
+    use crate::{Command, NodeRecord, Owner, Retention, Routed, TopicQueueSpec, timing::fastest};
 
     fn formed() -> Catalogue {
         let mut catalogue = Catalogue::default();

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::{Catalogue, command::Answer, zones::LEVEL_OF_MAJORITIES};
 
 /// The level from which on such shards go.
-pub(crate) const LEVEL_OF_REMOVAL: u32 = 2;
+pub const LEVEL_OF_REMOVAL: u32 = 2;
 
 impl Catalogue {
     /// The shards that would go to let a node be emptied: all of a number of mirrors above the default, where none has a queue, or
     /// waits for what another one had.
-    pub(crate) fn removable_shards(&self) -> BTreeSet<u32> {
+    pub fn removable_shards(&self) -> BTreeSet<u32> {
         let is_used = |id: u32| {
             self.queues_in_shard.get(&id).is_some_and(|queues| !queues.is_empty())
                 || self.source_of(id).is_some()
@@ -25,7 +25,7 @@ impl Catalogue {
     }
 
     /// The shards without which a node could be emptied, where all of them may go; else none.
-    pub(crate) fn unused_in_the_way_of(&self, ordinal: u32) -> BTreeSet<u32> {
+    pub fn unused_in_the_way_of(&self, ordinal: u32) -> BTreeSet<u32> {
         let Some(node) = self.node_of(ordinal) else { return BTreeSet::new() };
         let left = self.homes().filter(|home| *home != node).count();
         let too_wide = self.records.shards.iter().filter(|(_, shard)| shard.placed_on.len() > left);
@@ -35,7 +35,7 @@ impl Catalogue {
 
     /// Empties a node, and removes the shards that are in the way of that: in one step, so that no queue comes into them in between.
     /// Nodes let go of them as of those that were replaced.
-    pub(super) fn drain_without_unused(&mut self, ordinal: u32) -> Answer {
+    pub(crate) fn drain_without_unused(&mut self, ordinal: u32) -> Answer {
         // Whatever comes of it: who does not know this command does not get past it.
         self.level = self.level.max(LEVEL_OF_REMOVAL);
         for shard in self.unused_in_the_way_of(ordinal) {
@@ -47,7 +47,7 @@ impl Catalogue {
 
     /// Has as many of the nodes that are being emptied stay as a new queue needs for all of its mirrors: had it come a moment
     /// earlier, they would not have been emptied. From [`LEVEL_OF_MAJORITIES`] on those with the lowest ordinals, which go last.
-    pub(super) fn keep_nodes_for(&mut self, mirrors: usize) {
+    pub(crate) fn keep_nodes_for(&mut self, mirrors: usize) {
         let lacking = mirrors.saturating_sub(self.homes().count());
         if self.level >= LEVEL_OF_REMOVAL && (1..=self.draining.len()).contains(&lacking) {
             let mut draining: Vec<u64> = self.draining.iter().copied().collect();
@@ -63,10 +63,9 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use ferrymq_core::ExchangeKind;
-    use ferrymq_replication::{Applied, Machine as _};
 
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, NodeRecord, Subject, TopicQueueSpec, TopicSpec};
+    use crate::{Command, NodeRecord, StateMachine, Subject, TopicQueueSpec, TopicSpec};
 
     const DRAIN: Command = Command::DrainWithoutUnused { ordinal: 4 };
 
@@ -95,7 +94,7 @@ mod tests {
 
     #[test]
     fn shards_without_queues_go_where_they_keep_a_node_from_being_emptied() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = with_unused_shards();
         assert_eq!(machine.catalogue.removable_shards(), (13..=24).collect());
         // As earlier versions have it.
@@ -106,7 +105,7 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(machine.catalogue.apply(DRAIN), Answer::Done);
         }
-        let (mut other, _) = CatalogueMachine::new();
+        let mut other = StateMachine::default();
         other.take(&machine.saved()).unwrap();
         let catalogue = &mut other.catalogue;
         assert_eq!((catalogue.level, catalogue.records.shards.len()), (LEVEL_OF_REMOVAL, 12));
@@ -148,15 +147,15 @@ mod tests {
 
     #[test]
     fn a_topic_that_ends_a_drain_has_changed_the_nodes() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = with_unused_shards();
         machine.catalogue.apply(DRAIN);
         let topic = TopicSpec {
             mirrors: Some(5),
             ..TopicSpec::of("life", ExchangeKind::Topic, vec![TopicQueueSpec { name: "paid".into(), keys: Vec::new() }])
         };
-        let command = CatalogueMachine::encode(&Command::DeclareTopic { topic, empty: Vec::new() }).unwrap();
-        machine.apply(Applied { index: 2, term: 1, time: 0 }, command, &mut Vec::new());
+        let command = StateMachine::encode(&Command::DeclareTopic { topic, empty: Vec::new() }).unwrap();
+        machine.apply(2, &command);
         assert!(machine.catalogue.draining.is_empty());
         assert_eq!([1, 2].map(|seen| machine.is_same_since(Subject::Nodes, seen)), [false, true]);
     }

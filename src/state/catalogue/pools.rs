@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Catalogue, placement::uneven, records::ShardRecord};
 
 /// The level from which on nodes are made even within each pool, and only then in all.
-pub(crate) const LEVEL_OF_POOLS: u32 = 7;
+pub const LEVEL_OF_POOLS: u32 = 7;
 
 /// So many shards of a pool may a node have more than another, and no cluster loses its way back for that: new pools often do.
 const TOLERATED: usize = 2;
@@ -18,7 +18,7 @@ impl Catalogue {
     }
 
     /// How many shards of a pool a node is to hold.
-    pub(super) fn load_in(&self, pool: u8, node: u64) -> usize {
+    pub(crate) fn load_in(&self, pool: u8, node: u64) -> usize {
         self.records.shards.values().filter(|shard| shard.mirrors == pool && shard.placed_on.contains(&node)).count()
     }
 
@@ -27,19 +27,19 @@ impl Catalogue {
     }
 
     /// Whether there are several pools, and one is much less even than zones allow. With one, the level changes nothing.
-    pub(crate) fn has_an_uneven_pool(&self) -> bool {
+    pub fn has_an_uneven_pool(&self) -> bool {
         self.pools().len() > 1 && self.replica_to_even(TOLERATED).is_some()
     }
 
     /// Rebalances only where a pool is uneven.
-    pub(super) fn keep_pools_even(&mut self) {
+    pub(crate) fn keep_pools_even(&mut self) {
         if self.level >= LEVEL_OF_POOLS && self.has_an_uneven_pool() {
             self.rebalance();
         }
     }
 
     /// A replica that makes its pool more even by going elsewhere; or else the loads in all, and its pool no less so.
-    pub(super) fn replica_to_move_by_pool(&self) -> Option<(u32, u64, u64)> {
+    pub(crate) fn replica_to_move_by_pool(&self) -> Option<(u32, u64, u64)> {
         self.replica_to_even(1).or_else(|| {
             uneven(&self.loads()).into_iter().find_map(|(from, to)| {
                 let has_more =
@@ -62,7 +62,7 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalogue::{Command, NodeRecord};
+    use crate::{Command, NodeRecord};
 
     /// Three nodes, each in a zone of its own, with these pools besides that of the default.
     fn of(level: u32, default_mirrors: u8, pools: &[u8]) -> Catalogue {

@@ -20,23 +20,26 @@ use super::{
 };
 
 /// The most partitions that a topic may have: for each there is something to do and to keep, however few bytes asked for them.
-pub(crate) const MOST_PARTITIONS: NonZeroU32 = NonZeroU32::new(1024).expect("1024 is not 0");
+pub const MOST_PARTITIONS: NonZeroU32 = NonZeroU32::new(1024).expect("1024 is not 0");
 
 /// How long and how much of a log is kept.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Retention {
+pub struct Retention {
     /// Milliseconds.
-    pub(crate) age: Option<u64>,
-    pub(crate) bytes: Option<u64>,
+    pub age: Option<u64>,
+    /// The most bytes.
+    pub bytes: Option<u64>,
 }
 
 impl Retention {
-    pub(crate) fn of(log: LogDeclaration) -> Self {
+    /// Returns the retention that a client declared.
+    pub fn of(log: LogDeclaration) -> Self {
         let age = log.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         Self { age, bytes: log.bytes }
     }
 
-    pub(crate) fn declaration(self) -> LogDeclaration {
+    /// Returns it as a client would declare it.
+    pub fn declaration(self) -> LogDeclaration {
         LogDeclaration { age: self.age.map(Duration::from_millis), bytes: self.bytes }
     }
 }
@@ -54,65 +57,67 @@ impl fmt::Display for Retention {
 
 /// What a topic keeps of what is published to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct TopicLogSpec {
-    pub(crate) partitions: NonZeroU32,
+pub struct TopicLogSpec {
+    /// The number of partitions.
+    pub partitions: NonZeroU32,
     /// Of each partition.
-    pub(crate) retention: Retention,
+    pub retention: Retention,
 }
 
 /// What is kept of logs. It came after [`Records`](super::records::Records), and is saved behind them.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct LogRecords {
+pub struct LogRecords {
     /// By the queue's number.
-    pub(crate) queues: BTreeMap<u64, Retention>,
+    pub queues: BTreeMap<u64, Retention>,
     /// By virtual host and name, also of topics that nobody owns any more.
-    pub(crate) topics: BTreeMap<(String, String), TopicLogSpec>,
+    pub topics: BTreeMap<(String, String), TopicLogSpec>,
 }
 
 impl LogRecords {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Returns whether there is no log.
+    pub fn is_empty(&self) -> bool {
         self.queues.is_empty() && self.topics.is_empty()
     }
 }
 
 /// The name of a topic's partition.
-pub(crate) fn partition_name(topic: &str, partition: u32) -> String {
+pub fn partition_name(topic: &str, partition: u32) -> String {
     format!("{topic}-{partition}")
 }
 
 /// The topic and the number of which [`partition_name`] makes this name.
-pub(super) fn partition_named(name: &str) -> Option<(&str, u32)> {
+pub(crate) fn partition_named(name: &str) -> Option<(&str, u32)> {
     let (topic, number) = name.rsplit_once('-')?;
     Some((topic, number.parse::<u32>().ok().filter(|number| partition_name(topic, *number) == name)?))
 }
 
 impl Catalogue {
     /// What a queue keeps, where it is a log.
-    pub(crate) fn log(&self, queue: QueueId) -> Option<Retention> {
+    pub fn log(&self, queue: QueueId) -> Option<Retention> {
         self.logs.queues.get(&queue.get()).copied()
     }
 
     /// What a topic keeps, where it has partitions.
-    pub(crate) fn topic_log(&self, topic: &TopicSpec) -> Option<TopicLogSpec> {
+    pub fn topic_log(&self, topic: &TopicSpec) -> Option<TopicLogSpec> {
         self.logs.topics.get(&(topic.virtual_host.clone(), topic.name.clone())).copied()
     }
 
     /// Whether one of these queues is a partition of a topic.
-    pub(crate) fn has_partition_among(&self, host: &str, topic: &str, queues: &HashSet<QueueId>) -> bool {
+    pub fn has_partition_among(&self, host: &str, topic: &str, queues: &HashSet<QueueId>) -> bool {
         self.partitions.of(host, topic).iter().flatten().any(|(queue, _)| queues.contains(queue))
     }
 
     /// Whether an exchange is a topic's that has a partition.
-    pub(crate) fn feeds_partitions(&self, host: &str, exchange: &str) -> bool {
+    pub fn feeds_partitions(&self, host: &str, exchange: &str) -> bool {
         self.exchange(host, exchange).is_some() && self.partitions.of(host, exchange).iter().any(Option::is_some)
     }
 
     /// The queues that are partitions, of whichever topic.
-    pub(crate) fn all_partitions(&self) -> HashSet<QueueId> {
+    pub fn all_partitions(&self) -> HashSet<QueueId> {
         self.partitions.all().collect()
     }
 
-    pub(super) fn declare_log(&mut self, host: &str, name: &str, mirrors: Option<u8>, retention: Retention) -> Answer {
+    pub(crate) fn declare_log(&mut self, host: &str, name: &str, mirrors: Option<u8>, retention: Retention) -> Answer {
         if let Some(current) = self.queue(host, name) {
             let kept = self.logs.queues.get(&current.id).copied();
             return match self.log_differs(name, retention, kept) {
@@ -136,7 +141,7 @@ impl Catalogue {
         }
     }
 
-    pub(super) fn log_differs(&self, name: &str, wanted: Retention, current: Option<Retention>) -> Option<Answer> {
+    pub(crate) fn log_differs(&self, name: &str, wanted: Retention, current: Option<Retention>) -> Option<Answer> {
         let Some(current) = current else {
             return Some(self.differs(name, "x-queue-type", "stream".to_owned(), "classic".to_owned()));
         };
@@ -150,7 +155,7 @@ impl Catalogue {
     }
 
     /// What differs where a queue that is no log is declared, and the one that is there is one.
-    pub(super) fn is_log_instead(&self, name: &str, id: u64) -> Option<Answer> {
+    pub(crate) fn is_log_instead(&self, name: &str, id: u64) -> Option<Answer> {
         let is_log = self.logs.queues.contains_key(&id);
         is_log.then(|| self.differs(name, "x-queue-type", "classic".to_owned(), "stream".to_owned()))
     }
@@ -161,7 +166,7 @@ impl Catalogue {
     }
 
     /// Declares a topic that has partitions: all of it, or nothing.
-    pub(super) fn declare_topic_with_log(&mut self, topic: TopicSpec, empty: &[String], log: TopicLogSpec) -> Answer {
+    pub(crate) fn declare_topic_with_log(&mut self, topic: TopicSpec, empty: &[String], log: TopicLogSpec) -> Answer {
         if let Err(answer) = self.may_have_log(&topic, log) {
             return *answer;
         }
@@ -219,7 +224,7 @@ impl Catalogue {
 
     /// Whether a log is a partition that keeps what its topic says, also one that was given up. One that a client has made anew
     /// may keep less or more.
-    pub(crate) fn keeps_as_its_topic(&self, host: &str, name: &str) -> bool {
+    pub fn keeps_as_its_topic(&self, host: &str, name: &str) -> bool {
         let Some((topic, partition)) = partition_named(name) else { return false };
         let kept = self.queue(host, name).and_then(|queue| self.logs.queues.get(&queue.id));
         let log = self.logs.topics.get(&(host.to_owned(), topic.to_owned()));
@@ -231,7 +236,7 @@ impl Catalogue {
     /// To be asked before the topic is proposed: the command gives such a log the topic's retention, and has the same effect in
     /// every version. Partitions of a topic that was given up are not adopted: they are of whoever declares that topic next.
     /// One that has not the retention which that topic gave it was made anew by a client, and is none of them.
-    pub(crate) fn adopts_other_retention(&self, topic: &TopicSpec, log: TopicLogSpec) -> Option<String> {
+    pub fn adopts_other_retention(&self, topic: &TopicSpec, log: TopicLogSpec) -> Option<String> {
         if !topic.adopt {
             return None;
         }
@@ -253,19 +258,19 @@ impl Catalogue {
     }
 
     /// The names of a topic's partitions.
-    pub(crate) fn partitions_of(&self, topic: &TopicSpec) -> Vec<String> {
+    pub fn partitions_of(&self, topic: &TopicSpec) -> Vec<String> {
         let partitions = self.topic_log(topic).map_or(0, |log| log.partitions.get());
         (0..partitions).map(|partition| partition_name(&topic.name, partition)).collect()
     }
 
     /// Partitions of a topic that are there.
-    pub(crate) fn own_partitions(&self, topic: &TopicSpec) -> Vec<String> {
+    pub fn own_partitions(&self, topic: &TopicSpec) -> Vec<String> {
         let names = self.partitions_of(topic).into_iter();
         names.filter(|name| self.partition(&topic.virtual_host, name).is_some()).collect()
     }
 
     /// Partitions of a topic that are not there.
-    pub(super) fn missing_partitions(&self, topic: &TopicSpec) -> Vec<String> {
+    pub(crate) fn missing_partitions(&self, topic: &TopicSpec) -> Vec<String> {
         let partitions = self.partitions.of(&topic.virtual_host, &topic.name);
         let missing = (0..).zip(partitions).filter(|(_, partition)| partition.is_none());
         missing.map(|(partition, _)| partition_name(&topic.name, partition)).collect()
@@ -287,13 +292,13 @@ impl Catalogue {
     }
 
     /// Looks up where all partitions are.
-    pub(super) fn index_all_partitions(&mut self) {
+    pub(crate) fn index_all_partitions(&mut self) {
         let topics: Vec<(String, String)> = self.logs.topics.keys().cloned().collect();
         topics.into_iter().for_each(|(host, topic)| self.index_partitions(&host, &topic));
     }
 
     /// A queue is gone.
-    pub(super) fn forget_log(&mut self, host: &str, name: &str, id: QueueId) {
+    pub(crate) fn forget_log(&mut self, host: &str, name: &str, id: QueueId) {
         self.skipped.remove(&id.get());
         if self.logs.queues.remove(&id.get()).is_some() {
             self.index_partition(host, name);
@@ -301,7 +306,7 @@ impl Catalogue {
     }
 
     /// A topic is gone, and so is its exchange.
-    pub(super) fn forget_topic_log(&mut self, host: &str, topic: &str) {
+    pub(crate) fn forget_topic_log(&mut self, host: &str, topic: &str) {
         self.logs.topics.remove(&(host.to_owned(), topic.to_owned()));
         self.partitions.remove(host, topic);
     }
@@ -315,12 +320,10 @@ mod tests {
     use ferrymq_queue::partition_of;
 
     use super::*;
-    use crate::catalogue::{
-        BindingRecord, CatalogueMachine, Command, NodeRecord, Routed, TopicQueueSpec, timing::fastest,
-    };
+    use crate::{BindingRecord, Command, NodeRecord, Routed, StateMachine, TopicQueueSpec, timing::fastest};
 
-    fn formed() -> CatalogueMachine {
-        let (mut machine, _) = CatalogueMachine::new();
+    fn formed() -> StateMachine {
+        let mut machine = StateMachine::default();
         let node =
             NodeRecord { ordinal: 0, uuid: "u".into(), zone: None, version: String::new(), run: 1, replaced: false };
         machine.catalogue.apply(Command::Form {
@@ -379,7 +382,7 @@ mod tests {
     }
 
     /// A topic of four partitions, of which `life-1` and the queue `paid` are bound by a key that belongs to another one.
-    fn with_bound_partition(kind: ExchangeKind) -> (CatalogueMachine, String) {
+    fn with_bound_partition(kind: ExchangeKind) -> (StateMachine, String) {
         let mut machine = formed();
         let catalogue = &mut machine.catalogue;
         let log = TopicLogSpec { partitions: 4.try_into().unwrap(), retention: Retention::default() };

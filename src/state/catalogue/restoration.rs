@@ -11,19 +11,19 @@ use super::{
     machine,
     records::{NodeRecord, ShardRecord, UserRecord},
 };
-use crate::node::{LATEST_LEVEL, OUTGROWN};
+use crate::{LATEST_LEVEL, OUTGROWN};
 
 /// Numbers of queues, and of nodes, that are left out behind the last one that is known: shards may know of some that the
 /// catalogue, which may end earlier, does not. Such queues are deleted. Another node of such a number would be taken for the
 /// one that had it: what it sends would count as sent already.
-pub(crate) const NUMBERS_LEFT_OUT: u64 = 1 << 20;
+pub const NUMBERS_LEFT_OUT: u64 = 1 << 20;
 
 /// The level from which on a shard is made again that has lost its majority before it was restored.
-pub(crate) const LEVEL_OF_RESTORING_AGAIN: u32 = 4;
+pub const LEVEL_OF_RESTORING_AGAIN: u32 = 4;
 
 /// Up to where a shard is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Upto {
+pub enum Upto {
     /// The entry with this index is the last.
     Index(u64),
     /// Entries that a leader took before then, in milliseconds since 1970.
@@ -34,53 +34,70 @@ pub(crate) enum Upto {
 
 /// Where what a shard had is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ShardSource {
+pub struct ShardSource {
     /// The number that the shard has in the archive.
-    pub(crate) group: u32,
+    pub group: u32,
     /// The base to begin with; from the beginning of the log where there is none.
-    pub(crate) base: Option<String>,
-    pub(crate) upto: Upto,
+    pub base: Option<String>,
+    /// Where the restore ends.
+    pub upto: Upto,
     /// Of the state then, where that is known; or, as `INDEX@DIGEST`, of that after an earlier entry: see [`ShardSource::split`].
-    pub(crate) digest: Option<String>,
+    pub digest: Option<String>,
+}
+
+impl ShardSource {
+    /// What is taken as a whole, with its digest; and the index of its last entry, where there are more behind that, of which only
+    /// what was published is taken.
+    pub fn split(&self) -> (Self, Option<u64>) {
+        let cut = self.digest.as_deref().and_then(|digest| digest.split_once('@'));
+        let cut = cut.and_then(|(cut, digest)| Some((cut.parse::<u64>().ok()?, digest)));
+        let Some((cut, digest)) = cut else { return (self.clone(), None) };
+        let whole = Self { upto: Upto::Index(cut), digest: Some(digest.to_owned()), ..self.clone() };
+        (whole, Some(cut))
+    }
 }
 
 /// What a cluster was made of, and how far it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Restoration {
+pub struct Restoration {
     /// The folder of the archive.
-    pub(crate) cluster: String,
+    pub cluster: String,
     /// What of it, in words: `backup nightly`.
-    pub(crate) what: String,
+    pub what: String,
     /// What is damaged or missing is left out.
-    pub(crate) allow_partial: bool,
+    pub allow_partial: bool,
     /// Shards that there are to restore.
-    pub(crate) shards: u32,
+    pub shards: u32,
     /// Those that are not restored yet.
-    pub(crate) left: BTreeMap<u32, ShardSource>,
+    pub left: BTreeMap<u32, ShardSource>,
     /// What was left out, a sentence each.
-    pub(crate) missing: Vec<String>,
+    pub missing: Vec<String>,
     /// Why a shard is not restored, or what is left out of it, a sentence each.
-    pub(crate) problems: BTreeMap<u32, String>,
+    pub problems: BTreeMap<u32, String>,
 }
 
 /// A cluster to be formed of what another one had.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct RestoredFormation {
-    pub(crate) cluster_id: String,
-    pub(crate) default_mirrors: u8,
+pub struct RestoredFormation {
+    /// The cluster's id.
+    pub cluster_id: String,
+    /// Replicas of a queue that asks for no number.
+    pub default_mirrors: u8,
     /// Its nodes, in order; the first of them has this number, which no node of the other cluster had.
-    pub(crate) first_node: u64,
-    pub(crate) nodes: Vec<NodeRecord>,
+    pub first_node: u64,
+    /// The nodes.
+    pub nodes: Vec<NodeRecord>,
     /// Users besides those that there were; of the same name, these count.
-    pub(crate) users: Vec<(String, UserRecord)>,
+    pub users: Vec<(String, UserRecord)>,
     /// The catalogue that the other cluster had, as its snapshot.
-    pub(crate) saved: Vec<u8>,
-    pub(crate) restoration: Restoration,
+    pub saved: Vec<u8>,
+    /// What is to be restored.
+    pub restoration: Restoration,
 }
 
 impl Catalogue {
     /// Begins with what another cluster had.
-    pub(super) fn form_restored(&mut self, formation: RestoredFormation) -> Answer {
+    pub(crate) fn form_restored(&mut self, formation: RestoredFormation) -> Answer {
         if self.is_formed() {
             return Answer::Done;
         }
@@ -141,7 +158,7 @@ impl Catalogue {
     }
 
     /// A node is gone, and another has come in its place, which makes what the first was to make of what the archive has.
-    pub(super) fn restore_anew(&mut self, gone: u64, instead: u64) {
+    pub(crate) fn restore_anew(&mut self, gone: u64, instead: u64) {
         let made_there =
             |shard: &u32| self.records.shards.get(shard).is_some_and(|record| record.first_voters.contains(&gone));
         let left = self.restoration.iter().flat_map(|restoration| restoration.left.keys());
@@ -150,7 +167,7 @@ impl Catalogue {
     }
 
     /// A shard has lost its majority for good. Until it counts as restored no client is let in, so the archive has all of it.
-    pub(super) fn restore_again(&mut self, shard: u32) -> Answer {
+    pub(crate) fn restore_again(&mut self, shard: u32) -> Answer {
         // Whatever comes of it: who does not know this command does not get past it.
         self.level = self.level.max(LEVEL_OF_RESTORING_AGAIN);
         let record = self.records.shards.get(&shard).filter(|_| self.source_of(shard).is_some());
@@ -178,7 +195,7 @@ impl Catalogue {
 
     /// Nodes have been away for long. What is not restored yet goes to others, as far as there are any; these shards, which nobody
     /// leads, are made by others.
-    pub(super) fn restore_without(&mut self, away: &BTreeSet<u64>, anew: &BTreeSet<u32>) -> Answer {
+    pub(crate) fn restore_without(&mut self, away: &BTreeSet<u64>, anew: &BTreeSet<u32>) -> Answer {
         // Each step leaves one of them with less, so there is an end.
         while let Some((shard, from, to)) = self.place_to_give(away) {
             self.move_replica(shard, from, to);
@@ -195,12 +212,12 @@ impl Catalogue {
     }
 
     /// Whether others can have what these nodes are to hold of what is not restored yet.
-    pub(crate) fn has_places_to_give(&self, away: &BTreeSet<u64>) -> bool {
+    pub fn has_places_to_give(&self, away: &BTreeSet<u64>) -> bool {
         self.place_to_give(away).is_some()
     }
 
     /// Shards that are not restored yet, and that only these nodes are to make of what the archive has, though others could.
-    pub(crate) fn made_only_by(&self, nodes: &BTreeSet<u64>) -> BTreeSet<u32> {
+    pub fn made_only_by(&self, nodes: &BTreeSet<u64>) -> BTreeSet<u32> {
         let left = self.restoration.iter().flat_map(|restoration| restoration.left.keys().copied());
         let has_others =
             |it: &ShardRecord| it.placed_on.iter().copied().chain(self.homes()).any(|node| !nodes.contains(&node));
@@ -220,7 +237,7 @@ impl Catalogue {
     /// Whether a shard that has all of its mirrors may count as restored, after which nobody knows any more where it came from.
     /// One that is only where it was made waits for all others: until clients are let in it has nothing that the archive has not,
     /// and is made anew where that node loses its volume.
-    pub(crate) fn may_count_as_restored(&self, shard: u32) -> bool {
+    pub fn may_count_as_restored(&self, shard: u32) -> bool {
         let Some(restoration) = self.restoration.as_ref().filter(|it| it.left.contains_key(&shard)) else {
             return false;
         };
@@ -229,12 +246,12 @@ impl Catalogue {
     }
 
     /// Whether a shard that does not count as restored yet has all that it is to have, and only waits for others.
-    pub(crate) fn waits_for_the_rest(&self, shard: u32) -> bool {
+    pub fn waits_for_the_rest(&self, shard: u32) -> bool {
         self.records.shards.get(&shard).is_some_and(|record| record.begun && is_only_at_its_maker(record))
     }
 
     /// A shard has all that it had, on all nodes that are to hold it.
-    pub(super) fn shard_restored(&mut self, shard: u32) -> Answer {
+    pub(crate) fn shard_restored(&mut self, shard: u32) -> Answer {
         if let Some(restoration) = &mut self.restoration {
             let left_out = restoration.problems.remove(&shard);
             if restoration.left.remove(&shard).is_some() {
@@ -245,7 +262,7 @@ impl Catalogue {
     }
 
     /// A shard is not restored yet, or not all of it, for this reason.
-    pub(super) fn restore_problem(&mut self, shard: u32, problem: String) -> Answer {
+    pub(crate) fn restore_problem(&mut self, shard: u32, problem: String) -> Answer {
         if let Some(restoration) = self.restoration.as_mut().filter(|restoration| restoration.left.contains_key(&shard))
         {
             restoration.problems.remove(&shard);
@@ -257,12 +274,12 @@ impl Catalogue {
     }
 
     /// Something of what another cluster had is not there yet.
-    pub(crate) fn is_restoring(&self) -> bool {
+    pub fn is_restoring(&self) -> bool {
         self.restoration.as_ref().is_some_and(|restoration| !restoration.left.is_empty())
     }
 
     /// A shard is made of what an archive has, and does not have all of it yet.
-    pub(crate) fn source_of(&self, shard: u32) -> Option<&ShardSource> {
+    pub fn source_of(&self, shard: u32) -> Option<&ShardSource> {
         self.restoration.as_ref()?.left.get(&shard)
     }
 }
@@ -274,23 +291,22 @@ fn is_only_at_its_maker(shard: &ShardRecord) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ferrymq_replication::{Applied, Machine as _};
 
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, Standing, TopicSpec, UserSpec};
+    use crate::{Command, Standing, StateMachine, TopicSpec, UserSpec};
 
     fn node(ordinal: u32) -> NodeRecord {
         let uuid = format!("u-{ordinal}");
         NodeRecord { ordinal, uuid, zone: None, version: String::new(), run: 1, replaced: false }
     }
 
-    fn apply(machine: &mut CatalogueMachine, command: Command) -> Answer {
+    fn apply(machine: &mut StateMachine, command: Command) -> Answer {
         machine.catalogue.apply(command)
     }
 
     /// Three nodes, a topic, a queue for everybody and one for a session, and a second pool of shards.
-    fn before() -> CatalogueMachine {
-        let (mut machine, _) = CatalogueMachine::new();
+    fn before() -> StateMachine {
+        let mut machine = StateMachine::default();
         let (cluster_id, users) = ("old".to_owned(), Vec::new());
         apply(&mut machine, Command::Form { cluster_id, default_mirrors: 3, nodes: (0..3).map(node).collect(), users });
         let declare = |name: &str, exclusive, mirrors| Command::DeclareQueue {
@@ -303,7 +319,7 @@ mod tests {
         };
         apply(&mut machine, declare("orders", None, None));
         apply(&mut machine, declare("alone", None, Some(1)));
-        apply(&mut machine, declare("mine", Some(crate::catalogue::Owner { node: 1, run: 1, session: 7 }), None));
+        apply(&mut machine, declare("mine", Some(crate::Owner { node: 1, run: 1, session: 7 }), None));
         let topic = TopicSpec {
             virtual_host: "/".into(),
             name: "life".into(),
@@ -319,7 +335,7 @@ mod tests {
         machine
     }
 
-    fn formation(machine: &CatalogueMachine, nodes: u32, default_mirrors: u8) -> RestoredFormation {
+    fn formation(machine: &StateMachine, nodes: u32, default_mirrors: u8) -> RestoredFormation {
         let source = |group| ShardSource { group, base: None, upto: Upto::Latest, digest: None };
         let left: BTreeMap<u32, ShardSource> =
             machine.catalogue.records.shards.keys().filter(|shard| **shard != 2).map(|id| (*id, source(*id))).collect();
@@ -346,7 +362,7 @@ mod tests {
     fn what_there_was_is_placed_on_the_nodes_that_there_are_and_awaits_its_owners() {
         for (nodes, mirrors) in [(1, 1), (2, 3), (5, 3)] {
             let old = before();
-            let (mut machine, _) = CatalogueMachine::new();
+            let mut machine = StateMachine::default();
             let formation = formation(&old, nodes, mirrors);
             assert_eq!(apply(&mut machine, Command::FormRestored(Box::new(formation))), Answer::Done);
             let catalogue = &machine.catalogue;
@@ -375,7 +391,7 @@ mod tests {
 
     #[test]
     fn who_a_cluster_is_formed_with_may_do_everything_though_another_one_had_a_user_of_that_name() {
-        let (mut old, (mut machine, _)) = (before(), CatalogueMachine::new());
+        let (mut old, mut machine) = (before(), StateMachine::default());
         let user = UserSpec {
             name: "guest".into(),
             owner_name: "shop/guest".into(),
@@ -394,7 +410,7 @@ mod tests {
     #[test]
     fn it_is_restored_when_every_shard_is() {
         let old = before();
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         apply(&mut machine, Command::FormRestored(Box::new(formation(&old, 3, 3))));
         let shards: Vec<u32> =
             machine.catalogue.restoration.as_ref().map(|it| it.left.keys().copied().collect()).unwrap();
@@ -405,7 +421,7 @@ mod tests {
             assert!(machine.catalogue.is_restoring() && machine.catalogue.source_of(shard).is_some());
             // Also what comes back from a snapshot.
             let saved = machine.saved();
-            machine = CatalogueMachine::new().0;
+            machine = StateMachine::default();
             machine.take(&saved).unwrap();
             apply(&mut machine, problem(shard, if shard == 1 { "some of it" } else { "" }));
             apply(&mut machine, Command::ShardRestored { shard });
@@ -417,7 +433,7 @@ mod tests {
 
     #[test]
     fn shards_with_one_mirror_count_as_restored_last() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 3))));
         let catalogue = &mut machine.catalogue;
         let left = catalogue.restoration.clone().unwrap().left;
@@ -441,7 +457,7 @@ mod tests {
 
     #[test]
     fn what_a_node_was_to_restore_is_restored_anew_by_who_comes_in_its_place() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 3))));
         let shards = machine.catalogue.records.shards.clone();
         let before = machine.catalogue.restoration.clone().unwrap().left;
@@ -471,7 +487,7 @@ mod tests {
 
     #[test]
     fn a_shard_is_restored_again_once_and_not_after_it_counts_as_restored() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 2))));
         let catalogue = &mut machine.catalogue;
         let (another, preferred) = (catalogue.records.next_shard + 1, catalogue.records.shards[&1].preferred);
@@ -490,9 +506,9 @@ mod tests {
     #[test]
     fn what_a_node_was_to_restore_that_is_away_is_restored_by_others_and_it_gets_its_share_when_it_is_back() {
         for mirrors in [2, 3] {
-            let (mut machine, _) = CatalogueMachine::new();
+            let mut machine = StateMachine::default();
             apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, mirrors))));
-            let left = |machine: &CatalogueMachine| machine.catalogue.restoration.clone().unwrap().left;
+            let left = |machine: &StateMachine| machine.catalogue.restoration.clone().unwrap().left;
             let (before, away) = (left(&machine), BTreeSet::from([5]));
             let anew = machine.catalogue.made_only_by(&away);
             assert!(!anew.is_empty() && anew.len() < before.len());
@@ -516,7 +532,7 @@ mod tests {
 
     #[test]
     fn what_a_node_was_to_restore_that_is_away_is_left_to_it_while_all_others_are_being_emptied() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         apply(&mut machine, Command::FormRestored(Box::new(formation(&before(), 3, 1))));
         let away = BTreeSet::from([5]);
         let mut others_can_help = |draining| {
@@ -533,7 +549,7 @@ mod tests {
     #[test]
     fn parts_make_the_same_catalogue_though_they_come_twice_or_out_of_turn_or_behind_those_of_another() {
         let whole = formation(&before(), 3, 3);
-        let mut at_once = CatalogueMachine::new().0;
+        let mut at_once = StateMachine::default();
         apply(&mut at_once, Command::FormRestored(Box::new(whole.clone())));
         let length = whole.saved.len();
         let part = |digest: &str, from: usize, to: usize| Command::RestoredPart {
@@ -546,7 +562,7 @@ mod tests {
             length: length as u64,
             formation: Box::new(RestoredFormation { saved: Vec::new(), ..whole.clone() }),
         };
-        let mut machine = CatalogueMachine::new().0;
+        let mut machine = StateMachine::default();
         for (command, is_taken, has) in [
             (part("another", 0, 30), true, 0),
             (part("it", 10, 20), false, 0),
@@ -561,7 +577,7 @@ mod tests {
         ] {
             assert_eq!(apply(&mut machine, command) == Answer::Done, is_taken);
             let saved = machine.saved();
-            machine = CatalogueMachine::new().0;
+            machine = StateMachine::default();
             machine.take(&saved).unwrap();
             assert_eq!((machine.catalogue.bytes_of_parts("it"), machine.catalogue.is_formed()), (has, false));
         }
@@ -574,11 +590,11 @@ mod tests {
     #[test]
     fn a_catalogue_that_cannot_be_read_forms_nothing_and_one_of_a_newer_version_stops_the_copy() {
         for (format, is_newer) in [(9, false), (u8::MAX, true)] {
-            let (mut machine, _) = CatalogueMachine::new();
+            let mut machine = StateMachine::default();
             let formation = RestoredFormation { saved: vec![format, 9], ..formation(&before(), 3, 3) };
-            let command = CatalogueMachine::encode(&Command::FormRestored(Box::new(formation))).unwrap();
-            let answer = machine.apply(Applied { index: 1, term: 1, time: 0 }, command, &mut Vec::new());
-            assert!(matches!(CatalogueMachine::decode(&answer), Ok(Answer::Denied(_))));
+            let command = StateMachine::encode(&Command::FormRestored(Box::new(formation))).unwrap();
+            let answer = machine.apply(1, &command);
+            assert!(matches!(answer, Answer::Denied(_)));
             assert_eq!((machine.catalogue.is_formed(), machine.is_outgrown()), (false, is_newer));
         }
     }

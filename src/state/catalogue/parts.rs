@@ -14,7 +14,7 @@ const MOST_BYTES: usize = 1023 << 20;
 
 /// What has come of another cluster's catalogue.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Parts {
+pub(crate) struct Parts {
     /// Of all of it: whoever forms the cluster next may have found another one, whose parts must not be mixed with these.
     digest: String,
     bytes: Vec<u8>,
@@ -22,12 +22,12 @@ pub(super) struct Parts {
 
 impl Catalogue {
     /// How many bytes have come of the catalogue that has this digest.
-    pub(crate) fn bytes_of_parts(&self, digest: &str) -> usize {
+    pub fn bytes_of_parts(&self, digest: &str) -> usize {
         self.parts.as_ref().filter(|parts| parts.digest == digest).map_or(0, |parts| parts.bytes.len())
     }
 
     /// Takes what is new of a part. The first of another catalogue takes the place of all that has come.
-    pub(super) fn take_part(&mut self, digest: String, at: u64, bytes: &[u8]) -> Answer {
+    pub(crate) fn take_part(&mut self, digest: String, at: u64, bytes: &[u8]) -> Answer {
         if self.is_formed() {
             return Answer::Done;
         }
@@ -48,7 +48,7 @@ impl Catalogue {
     }
 
     /// Begins with what another cluster had, where all of its catalogue has come.
-    pub(super) fn form_of_parts(&mut self, digest: &str, length: u64, formation: RestoredFormation) -> Answer {
+    pub(crate) fn form_of_parts(&mut self, digest: &str, length: u64, formation: RestoredFormation) -> Answer {
         if self.is_formed() {
             return Answer::Done;
         }

@@ -19,7 +19,7 @@ type Key = (String, String);
 /// The comparisons that still hold. Whatever changes a topic, its exchange, its queues, their bindings or its partitions has
 /// that topic forgotten here.
 #[derive(Default)]
-pub(super) struct Comparisons {
+pub(crate) struct Comparisons {
     /// Virtual host, a queue, and a topic that declares it, whether the queue is there or not.
     declared: BTreeSet<(String, String, String)>,
     /// Filled by those who read the catalogue.
@@ -41,13 +41,13 @@ struct Comparison {
 
 impl Comparisons {
     /// A topic is declared so. An earlier declaration of it has to be removed before.
-    pub(super) fn add(&mut self, topic: &TopicSpec) {
+    pub(crate) fn add(&mut self, topic: &TopicSpec) {
         self.declared.extend(declared_by(topic));
         self.known().version = None;
     }
 
     /// A topic is not declared so any more.
-    pub(super) fn remove(&mut self, topic: &TopicSpec) {
+    pub(crate) fn remove(&mut self, topic: &TopicSpec) {
         for queue in declared_by(topic) {
             self.declared.remove(&queue);
         }
@@ -55,7 +55,7 @@ impl Comparisons {
     }
 
     /// Something has changed of the topic of this name, if there is one.
-    pub(super) fn forget(&self, host: &str, topic: &str) {
+    pub(crate) fn forget(&self, host: &str, topic: &str) {
         let mut known = self.known();
         // While there is a version, every topic has its comparison.
         if known.topics.remove(&(host.to_owned(), topic.to_owned())).is_some() {
@@ -64,14 +64,14 @@ impl Comparisons {
     }
 
     /// A queue has come or gone, or one of its bindings.
-    pub(super) fn forget_those_with(&self, host: &str, queue: &str) {
+    pub(crate) fn forget_those_with(&self, host: &str, queue: &str) {
         for topic in self.declaring(host, queue) {
             self.forget(host, topic);
         }
     }
 
     /// The topics that declare a queue, in the order of their names.
-    pub(super) fn declaring(&self, host: &str, queue: &str) -> impl Iterator<Item = &String> {
+    pub(crate) fn declaring(&self, host: &str, queue: &str) -> impl Iterator<Item = &String> {
         let from = self.declared.range((host.to_owned(), queue.to_owned(), String::new())..);
         from.take_while(move |(of_host, name, _)| of_host == host && name == queue).map(|(_, _, topic)| topic)
     }
@@ -101,7 +101,7 @@ impl Known {
 impl Catalogue {
     /// Another number when a topic was declared or removed, or is not what it was declared as any more. Compares all that have
     /// changed: where those may be many, [`Self::compare_topics_from`] comes first.
-    pub(crate) fn topics_version(&self) -> u64 {
+    pub fn topics_version(&self) -> u64 {
         let mut known = self.comparisons.known();
         if let Some(version) = known.version {
             return version;
@@ -114,7 +114,7 @@ impl Catalogue {
     }
 
     /// Compares some of the topics that have changed, from this one on; gives the one to go on with, where any are left.
-    pub(crate) fn compare_topics_from(&self, first: Key) -> Option<Key> {
+    pub fn compare_topics_from(&self, first: Key) -> Option<Key> {
         let mut known = self.comparisons.known();
         if known.version.is_some() {
             return None;
@@ -135,7 +135,7 @@ impl Catalogue {
     }
 
     /// What of a topic is not as it was declared, as a sentence; empty where all is.
-    pub(crate) fn drift(&self, topic: &TopicSpec) -> String {
+    pub fn drift(&self, topic: &TopicSpec) -> String {
         let record = self.records.topics.get(&(topic.virtual_host.clone(), topic.name.clone()));
         // Who asks may have a declaration that has been replaced since.
         if record.is_none_or(|record| record.spec != *topic) {
@@ -150,7 +150,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::catalogue::{
+    use crate::{
         Answer, BindingRecord, Command, ExchangeRecord, Retention, TopicBindingSpec, TopicLogSpec, TopicQueueSpec,
         lost::tests::of, timing::fastest,
     };

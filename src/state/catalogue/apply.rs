@@ -11,7 +11,7 @@ use super::{
 
 impl Catalogue {
     /// Applies a command, on every node alike.
-    pub(crate) fn apply(&mut self, command: Command) -> Answer {
+    pub fn apply(&mut self, command: Command) -> Answer {
         if let Command::Form { cluster_id, default_mirrors, nodes, users } = command {
             return self.form(cluster_id, default_mirrors, nodes, users);
         }
@@ -127,7 +127,7 @@ impl Catalogue {
     }
 
     /// Removes the exclusive queues of these owners; gives their ids and shards.
-    pub(super) fn remove_exclusive(&mut self, of: impl Fn(Owner) -> bool) -> Vec<(u64, u32)> {
+    pub(crate) fn remove_exclusive(&mut self, of: impl Fn(Owner) -> bool) -> Vec<(u64, u32)> {
         let left = self.exclusive_queues().filter(|(owner, _)| of(*owner));
         let left = left.filter_map(|(_, queue)| self.queue_by_id(queue));
         let mut left: Vec<(String, String)> = left.map(|(host, name, _)| (host.to_owned(), name.to_owned())).collect();
@@ -163,7 +163,7 @@ impl Catalogue {
         Answer::Done
     }
 
-    pub(super) fn declare_queue(
+    pub(crate) fn declare_queue(
         &mut self,
         host: &str,
         name: &str,
@@ -216,7 +216,7 @@ impl Catalogue {
     }
 
     /// The queue of a binding, where queue and exchange are there.
-    pub(super) fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
+    pub(crate) fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Err(Box::new(no_virtual_host(host))) };
         let not_found = |kind, name: &str| Box::new(denied(Denied::NotFound { kind, name: name.to_owned() }));
         let queue = content.queues.get(&binding.queue).and_then(|queue| QueueId::new(queue.id));
@@ -228,16 +228,16 @@ impl Catalogue {
     }
 }
 
-pub(super) fn denied(why: Denied) -> Answer {
+pub(crate) fn denied(why: Denied) -> Answer {
     Answer::Denied(why)
 }
 
-pub(super) fn no_virtual_host(host: &str) -> Answer {
+pub(crate) fn no_virtual_host(host: &str) -> Answer {
     denied(Denied::NotFound { kind: KindName::VirtualHost, name: host.to_owned() })
 }
 
 /// What differs between an exchange that is wanted and the one that is there.
-pub(super) fn exchange_differs(name: &str, wanted: &ExchangeRecord, current: &ExchangeRecord) -> Option<Answer> {
+pub(crate) fn exchange_differs(name: &str, wanted: &ExchangeRecord, current: &ExchangeRecord) -> Option<Answer> {
     let differs = |argument: &str, received: &dyn ToString, current: &dyn ToString| {
         Some(denied(Denied::Inequivalent {
             kind: KindName::Exchange,
@@ -259,7 +259,7 @@ pub(super) fn exchange_differs(name: &str, wanted: &ExchangeRecord, current: &Ex
     differs(argument, &received, &current)
 }
 
-pub(super) fn queue_differs(
+pub(crate) fn queue_differs(
     name: &str,
     durable: bool,
     auto_delete: bool,

@@ -14,11 +14,11 @@ use ferrymq_queue::{QueueId, partition_of};
 use super::{logs::partition_named, state::Target};
 
 /// A partition's queue and shard; none where somebody deleted it.
-pub(super) type Partition = Option<Target>;
+pub(crate) type Partition = Option<Target>;
 
 /// The partitions of topics, by virtual host and name of the exchange.
 #[derive(Default)]
-pub(super) struct Partitions {
+pub(crate) struct Partitions {
     topics: HashMap<String, HashMap<String, OfTopic>>,
 }
 
@@ -31,7 +31,7 @@ struct OfTopic {
 
 /// What it means where the bindings of a message lead to partitions of its own topic.
 #[derive(Debug)]
-pub(super) enum BoundPartitions {
+pub(crate) enum BoundPartitions {
     /// No more than with other queues. So at all but direct exchanges: one that is bound by `#` would leave the others nothing.
     AsAnyQueue,
     /// One of these gets it in place of the partition of its key, as in a super stream of RabbitMQ.
@@ -42,12 +42,12 @@ pub(super) enum BoundPartitions {
 
 impl Partitions {
     /// Those of a topic, in the order of their numbers; empty where it has none.
-    pub(super) fn of(&self, host: &str, topic: &str) -> &[Partition] {
+    pub(crate) fn of(&self, host: &str, topic: &str) -> &[Partition] {
         self.get(host, topic).map(|topic| topic.in_order.as_slice()).unwrap_or_default()
     }
 
     /// The queues that are partitions, of whichever topic.
-    pub(super) fn all(&self) -> impl Iterator<Item = QueueId> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = QueueId> {
         self.topics.values().flat_map(HashMap::values).flat_map(|topic| topic.queues.iter().copied())
     }
 
@@ -57,7 +57,7 @@ impl Partitions {
     /// # Errors
     ///
     /// How many there are, where there is none of the number that is wanted.
-    pub(super) fn partition_for(
+    pub(crate) fn partition_for(
         &self,
         (host, exchange, key): (&str, &str, &str),
         is_direct: bool,
@@ -82,13 +82,13 @@ impl Partitions {
     }
 
     /// A topic has these, in the order of their numbers.
-    pub(super) fn insert(&mut self, host: &str, topic: &str, in_order: Vec<Partition>) {
+    pub(crate) fn insert(&mut self, host: &str, topic: &str, in_order: Vec<Partition>) {
         let queues = Arc::new(in_order.iter().flatten().map(|(queue, _)| *queue).collect::<BTreeSet<_>>());
         self.topics.entry(host.to_owned()).or_default().insert(topic.to_owned(), OfTopic { in_order, queues });
     }
 
     /// Notes where the partition is that has this name, as `partition_name` gives it. Gives its topic, where it is one.
-    pub(super) fn replace<'a>(&mut self, host: &str, name: &'a str, now: Partition) -> Option<&'a str> {
+    pub(crate) fn replace<'a>(&mut self, host: &str, name: &'a str, now: Partition) -> Option<&'a str> {
         let (topic, number) = partition_named(name)?;
         let of_topic = self.topics.get_mut(host)?.get_mut(topic)?;
         let before = std::mem::replace(of_topic.in_order.get_mut(number as usize)?, now);
@@ -101,7 +101,7 @@ impl Partitions {
     }
 
     /// A topic has none any more.
-    pub(super) fn remove(&mut self, host: &str, topic: &str) {
+    pub(crate) fn remove(&mut self, host: &str, topic: &str) {
         if let Some(topics) = self.topics.get_mut(host) {
             topics.remove(topic);
         }

@@ -10,94 +10,111 @@ use crate::majority::is_majority;
 
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct NodeRecord {
-    pub(crate) ordinal: u32,
-    pub(crate) uuid: String,
-    pub(crate) zone: Option<String>,
-    pub(crate) version: String,
+pub struct NodeRecord {
+    /// The ordinal of the node's pod.
+    pub ordinal: u32,
+    /// The id of its data directory.
+    pub uuid: String,
+    /// The node's zone.
+    pub zone: Option<String>,
+    /// The version that the node runs.
+    pub version: String,
     /// The number of its last start: a higher one each time.
-    pub(crate) run: u64,
+    pub run: u64,
     /// Another node has taken its place: it is to be taken out of every group, and then forgotten.
-    pub(crate) replaced: bool,
+    pub replaced: bool,
 }
 
-#[cfg(any(test, feature = "fuzz"))]
 impl NodeRecord {
-    /// A node at this place, in no zone, that has started once.
-    pub(crate) fn at(ordinal: u32) -> Self {
+    /// For tests: a node at this place, in no zone, that has started once.
+    pub fn at(ordinal: u32) -> Self {
         Self { ordinal, uuid: ordinal.to_string(), zone: None, version: String::new(), run: 1, replaced: false }
     }
 }
 
 /// A shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ShardRecord {
+pub struct ShardRecord {
     /// Replicas that it was made with.
-    pub(crate) mirrors: u8,
+    pub mirrors: u8,
     /// The voters that it was made with; only they may begin it, and only while `begun` is false.
-    pub(crate) first_voters: BTreeSet<u64>,
+    pub first_voters: BTreeSet<u64>,
     /// It has had a leader.
-    pub(crate) begun: bool,
+    pub begun: bool,
     /// The nodes that are to hold it.
-    pub(crate) placed_on: BTreeSet<u64>,
+    pub placed_on: BTreeSet<u64>,
     /// The node that leads it when all is well.
-    pub(crate) preferred: u64,
+    pub preferred: u64,
 }
 
 impl ShardRecord {
     /// The nodes that are to hold it are a majority of as many as it was made with. Where most nodes were lost, others take their
     /// places as they come in; until then nothing is to be confirmed by fewer.
-    pub(crate) fn has_places(&self) -> bool {
+    pub fn has_places(&self) -> bool {
         is_majority(self.placed_on.len(), usize::from(self.mirrors))
     }
 }
 
 /// Whose an exclusive queue is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Owner {
-    pub(crate) node: u64,
-    pub(crate) run: u64,
+pub struct Owner {
+    /// The node's number.
+    pub node: u64,
+    /// The number of the node's start.
+    pub run: u64,
     /// The session's number in that run.
-    pub(crate) session: u64,
+    pub session: u64,
 }
 
 /// A queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct QueueRecord {
-    pub(crate) id: u64,
-    pub(crate) shard: u32,
-    pub(crate) durable: bool,
-    pub(crate) auto_delete: bool,
-    pub(crate) exclusive: Option<Owner>,
+pub struct QueueRecord {
+    /// Its number.
+    pub id: u64,
+    /// The shard's number.
+    pub shard: u32,
+    /// It was declared as durable.
+    pub durable: bool,
+    /// It is deleted when its last consumer goes.
+    pub auto_delete: bool,
+    /// The session that has it for itself.
+    pub exclusive: Option<Owner>,
 }
 
 /// An exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ExchangeRecord {
-    pub(crate) kind: ExchangeKind,
-    pub(crate) durable: bool,
-    pub(crate) auto_delete: bool,
-    pub(crate) internal: bool,
+pub struct ExchangeRecord {
+    /// How it routes.
+    pub kind: ExchangeKind,
+    /// It was declared as durable.
+    pub durable: bool,
+    /// It is deleted when the last binding from it goes.
+    pub auto_delete: bool,
+    /// Clients may not publish to it.
+    pub internal: bool,
 }
 
 /// A binding, by names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct BindingRecord {
-    pub(crate) exchange: String,
-    pub(crate) queue: String,
-    pub(crate) key: String,
+pub struct BindingRecord {
+    /// The exchange.
+    pub exchange: String,
+    /// The queue.
+    pub queue: String,
+    /// The routing key or pattern.
+    pub key: String,
 }
 
 impl BindingRecord {
     /// The memory that it takes on each node, about, beside [that of its key](Self::bytes_of_key).
-    pub(crate) fn own_bytes(&self) -> u64 {
+    pub fn own_bytes(&self) -> u64 {
         const EACH: usize = 512;
         (EACH + self.exchange.len() + self.queue.len() + self.key.len()) as u64
     }
 
     /// The memory that a key takes in an exchange, about, however many queues are bound by it: each word of a pattern is a
     /// place in a tree.
-    pub(crate) fn bytes_of_key(key: &str) -> u64 {
+    pub fn bytes_of_key(key: &str) -> u64 {
         const WORD: usize = 384;
         let words = if key.contains(['*', '#']) { key.split('.').count() } else { 0 };
         (2 * key.len() + words * WORD) as u64
@@ -106,16 +123,17 @@ impl BindingRecord {
 
 /// A user.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserRecord {
+pub struct UserRecord {
     /// An Argon2id hash in PHC form; empty where nobody may log in as this user.
-    pub(crate) password_hash: String,
-    pub(crate) loopback_only: bool,
+    pub password_hash: String,
+    /// It may log in only from the broker's own machine.
+    pub loopback_only: bool,
 }
 
 impl UserRecord {
     /// What tells this record from each other one, also of the same password: the beginning of its salt, which is random and
     /// says nothing of the password. See docs/decisions/0041-brokers-say-which-default-user-they-have.md.
-    pub(crate) fn stamp(&self) -> String {
+    pub fn stamp(&self) -> String {
         const CHARACTERS: usize = 12;
         // A PHC string ends with `$salt$hash`.
         self.password_hash.rsplit('$').nth(1).unwrap_or_default().chars().take(CHARACTERS).collect()
@@ -124,42 +142,55 @@ impl UserRecord {
 
 /// A topic, as it was declared last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TopicRecord {
-    pub(crate) spec: TopicSpec,
+pub struct TopicRecord {
+    /// The declaration.
+    pub spec: TopicSpec,
 }
 
 /// A topic, as it is declared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TopicSpec {
-    pub(crate) virtual_host: String,
-    pub(crate) name: String,
-    pub(crate) owner_name: String,
+pub struct TopicSpec {
+    /// The virtual host.
+    pub virtual_host: String,
+    /// Its name.
+    pub name: String,
+    /// The name of the resource that owns it.
+    pub owner_name: String,
     /// Empty where it awaits its owner, after it was restored.
-    pub(crate) owner_uid: String,
-    pub(crate) adopt: bool,
-    pub(crate) kind: ExchangeKind,
-    pub(crate) mirrors: Option<u8>,
-    pub(crate) bindings: Vec<TopicBindingSpec>,
-    pub(crate) queues: Vec<TopicQueueSpec>,
+    pub owner_uid: String,
+    /// It may take over an exchange or queues that exist.
+    pub adopt: bool,
+    /// How its exchange routes.
+    pub kind: ExchangeKind,
+    /// Its replicas; the cluster's default where none is given.
+    pub mirrors: Option<u8>,
+    /// The bindings.
+    pub bindings: Vec<TopicBindingSpec>,
+    /// The queues.
+    pub queues: Vec<TopicQueueSpec>,
 }
 
 /// What is routed to a topic's queues from another exchange.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct TopicBindingSpec {
-    pub(crate) source: String,
-    pub(crate) key: String,
+pub struct TopicBindingSpec {
+    /// The other exchange.
+    pub source: String,
+    /// The routing key or pattern.
+    pub key: String,
 }
 
 /// A queue of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct TopicQueueSpec {
-    pub(crate) name: String,
-    pub(crate) keys: Vec<String>,
+pub struct TopicQueueSpec {
+    /// Its name.
+    pub name: String,
+    /// The keys that bind it to the topic's exchange.
+    pub keys: Vec<String>,
 }
 
 impl TopicSpec {
     /// Every binding that this topic wants.
-    pub(crate) fn wanted_bindings(&self) -> BTreeSet<BindingRecord> {
+    pub fn wanted_bindings(&self) -> BTreeSet<BindingRecord> {
         let mut wanted = BTreeSet::new();
         for queue in &self.queues {
             for key in &queue.keys {
@@ -183,38 +214,49 @@ impl TopicSpec {
 
 /// All that is kept.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Records {
+pub struct Records {
     /// Empty until the cluster is formed.
-    pub(crate) cluster_id: String,
-    pub(crate) default_mirrors: u8,
-    pub(crate) next_node: u64,
-    pub(crate) next_queue: u64,
-    pub(crate) next_shard: u32,
-    pub(crate) nodes: BTreeMap<u64, NodeRecord>,
-    pub(crate) shards: BTreeMap<u32, ShardRecord>,
-    pub(crate) virtual_hosts: BTreeMap<String, VirtualHostRecords>,
-    pub(crate) users: BTreeMap<String, UserRecord>,
+    pub cluster_id: String,
+    /// Replicas of a queue that asks for no number.
+    pub default_mirrors: u8,
+    /// The last number that a node got.
+    pub next_node: u64,
+    /// The last number that a queue got.
+    pub next_queue: u64,
+    /// The last number that a shard got.
+    pub next_shard: u32,
+    /// The nodes.
+    pub nodes: BTreeMap<u64, NodeRecord>,
+    /// The shards, by number.
+    pub shards: BTreeMap<u32, ShardRecord>,
+    /// The virtual hosts, by name.
+    pub virtual_hosts: BTreeMap<String, VirtualHostRecords>,
+    /// The users, by name.
+    pub users: BTreeMap<String, UserRecord>,
     /// By virtual host and name.
-    pub(crate) topics: BTreeMap<(String, String), TopicRecord>,
+    pub topics: BTreeMap<(String, String), TopicRecord>,
 }
 
 /// What one virtual host has.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct VirtualHostRecords {
-    pub(crate) exchanges: BTreeMap<String, ExchangeRecord>,
-    pub(crate) queues: BTreeMap<String, QueueRecord>,
-    pub(crate) bindings: BTreeSet<BindingRecord>,
+pub struct VirtualHostRecords {
+    /// The exchanges, by name.
+    pub exchanges: BTreeMap<String, ExchangeRecord>,
+    /// The queues.
+    pub queues: BTreeMap<String, QueueRecord>,
+    /// The bindings.
+    pub bindings: BTreeSet<BindingRecord>,
 }
 
 impl VirtualHostRecords {
     /// All bindings to an exchange.
-    pub(crate) fn bindings_to<'a>(&'a self, exchange: &'a str) -> impl Iterator<Item = &'a BindingRecord> {
+    pub fn bindings_to<'a>(&'a self, exchange: &'a str) -> impl Iterator<Item = &'a BindingRecord> {
         let first = BindingRecord { exchange: exchange.to_owned(), queue: String::new(), key: String::new() };
         self.bindings.range(first..).take_while(move |binding| binding.exchange == exchange)
     }
 
     /// The bindings of a queue to an exchange.
-    pub(crate) fn bindings_between<'a>(
+    pub fn bindings_between<'a>(
         &'a self,
         exchange: &'a str,
         queue: &'a str,
@@ -224,10 +266,9 @@ impl VirtualHostRecords {
     }
 }
 
-#[cfg(test)]
 impl TopicSpec {
-    /// One of the owner `o` in `/`, which adopts what is there and has neither bindings nor mirrors of its own.
-    pub(crate) fn of(name: &str, kind: ExchangeKind, queues: Vec<TopicQueueSpec>) -> Self {
+    /// For tests: one of the owner `o` in `/`, which adopts what is there and has neither bindings nor mirrors of its own.
+    pub fn of(name: &str, kind: ExchangeKind, queues: Vec<TopicQueueSpec>) -> Self {
         Self {
             virtual_host: "/".into(),
             name: name.into(),

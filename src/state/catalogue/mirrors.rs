@@ -8,7 +8,7 @@ impl Catalogue {
     /// To be asked before the topic is proposed: the command makes such a queue, and has the same effect in every version.
     /// Nodes that are being emptied do not count, as they may be gone by then. What the topic has had is made again with what
     /// there is: its cluster may have been restored with fewer nodes. The default always has its shards, and never waits.
-    pub(crate) fn lacks_nodes_for(&self, topic: &TopicSpec, log: Option<TopicLogSpec>) -> Option<String> {
+    pub fn lacks_nodes_for(&self, topic: &TopicSpec, log: Option<TopicLogSpec>) -> Option<String> {
         let asked = usize::from(topic.mirrors?);
         if self.pool_for(asked) >= asked {
             return None;
@@ -28,7 +28,7 @@ impl Catalogue {
     }
 
     /// On how few nodes one of these shards of a topic's queues is placed, where that is fewer than the topic asks for.
-    pub(crate) fn fewer_mirrors(&self, topic: &TopicSpec, shards: impl Iterator<Item = u32>) -> Option<u8> {
+    pub fn fewer_mirrors(&self, topic: &TopicSpec, shards: impl Iterator<Item = u32>) -> Option<u8> {
         let fewest = shards.filter_map(|id| self.records.shards.get(&id)).map(|shard| shard.placed_on.len()).min()?;
         let asked = topic.mirrors.unwrap_or(self.records.default_mirrors);
         u8::try_from(fewest).ok().filter(|fewest| *fewest < asked)
@@ -40,7 +40,7 @@ mod tests {
     use ferrymq_core::{ExchangeKind, LogDeclaration};
 
     use super::*;
-    use crate::catalogue::{Command, NodeRecord, Retention, TopicQueueSpec};
+    use crate::{Command, NodeRecord, Retention, TopicQueueSpec};
 
     fn node(ordinal: u32) -> NodeRecord {
         let uuid = format!("u-{ordinal}");

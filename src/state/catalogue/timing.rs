@@ -6,7 +6,7 @@ use super::Catalogue;
 
 /// How long `timed` takes in the fastest of some turns: in the others the machine may have been busy. What `before` does in each
 /// turn, whose number it is given, does not count.
-pub(super) fn fastest(
+pub(crate) fn fastest(
     catalogue: &mut Catalogue,
     before: impl Fn(&mut Catalogue, u32),
     timed: impl Fn(&mut Catalogue),

@@ -21,49 +21,55 @@ use crate::rights::Rights;
 /// What a user may do on a virtual host: regular expressions for the names of exchanges and queues; an empty one matches
 /// none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PermissionRecord {
-    pub(crate) virtual_host: String,
-    pub(crate) configure: String,
-    pub(crate) write: String,
-    pub(crate) read: String,
+pub struct PermissionRecord {
+    /// The virtual host.
+    pub virtual_host: String,
+    /// What it may declare and delete.
+    pub configure: String,
+    /// What it may write to.
+    pub write: String,
+    /// What it may read from.
+    pub read: String,
 }
 
 /// A user, as it is declared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserSpec {
-    pub(crate) name: String,
-    pub(crate) owner_name: String,
+pub struct UserSpec {
+    /// Its name.
+    pub name: String,
+    /// The name of the resource that owns it.
+    pub owner_name: String,
     /// Empty where it is nobody's any more.
-    pub(crate) owner_uid: String,
+    pub owner_uid: String,
     /// What its owner calls this state of the password.
-    pub(crate) password_version: String,
+    pub password_version: String,
     /// At most one a virtual host.
-    pub(crate) permissions: Vec<PermissionRecord>,
+    pub permissions: Vec<PermissionRecord>,
 }
 
 /// A declared user, as it is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeclaredUser {
+struct DeclaredUser {
     /// Tells it from one of the same name before it or after it.
-    pub(crate) number: u64,
-    pub(crate) spec: UserSpec,
+    number: u64,
+    spec: UserSpec,
 }
 
 /// All declared users, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeclaredUsers {
+pub struct DeclaredUsers {
     last: u64,
     by_name: BTreeMap<String, DeclaredUser>,
 }
 
 impl DeclaredUsers {
     /// None ever was.
-    pub(super) fn is_untouched(&self) -> bool {
+    pub(crate) fn is_untouched(&self) -> bool {
         self.last == 0
     }
 
     /// Nobody's from now on, until somebody declares them.
-    pub(super) fn await_owners(&mut self) {
+    pub(crate) fn await_owners(&mut self) {
         for user in self.by_name.values_mut() {
             user.spec.owner_uid.clear();
         }
@@ -72,37 +78,42 @@ impl DeclaredUsers {
 
 /// What a user is at this moment.
 #[derive(Clone)]
-pub(crate) enum Standing {
+pub enum Standing {
     /// There is none of that name.
     Gone,
     /// It may do everything.
     Everything,
     /// It was declared.
-    Declared { number: u64, rights: Arc<Rights> },
+    Declared {
+        /// Tells it from an earlier or later user of that name.
+        number: u64,
+        /// What it may do.
+        rights: Arc<Rights>,
+    },
 }
 
 /// What follows from the declared users.
 #[derive(Default)]
-pub(super) struct UserIndex {
+pub(crate) struct UserIndex {
     rights: HashMap<String, Arc<Rights>>,
     /// Changes whenever a user does, and is each node's own.
-    pub(super) version: u64,
+    pub(crate) version: u64,
 }
 
 impl Catalogue {
     /// Makes rights of what was kept.
-    pub(super) fn index_users(&mut self) {
+    pub(crate) fn index_users(&mut self) {
         let declared = self.users.by_name.iter();
         self.user_index.rights = declared.map(|(name, user)| (name.clone(), rights_of(&user.spec))).collect();
     }
 
     /// A number that changes whenever a user does.
-    pub(crate) fn users_version(&self) -> u64 {
+    pub fn users_version(&self) -> u64 {
         self.user_index.version
     }
 
     /// What a user is, and may do.
-    pub(crate) fn standing(&self, name: &str) -> Standing {
+    pub fn standing(&self, name: &str) -> Standing {
         match (self.records.users.get(name), self.users.by_name.get(name), self.user_index.rights.get(name)) {
             (None, ..) => Standing::Gone,
             (Some(_), Some(user), Some(rights)) => {
@@ -113,12 +124,12 @@ impl Catalogue {
     }
 
     /// A user as it was declared last.
-    pub(crate) fn declared_user(&self, name: &str) -> Option<&UserSpec> {
+    pub fn declared_user(&self, name: &str) -> Option<&UserSpec> {
         self.users.by_name.get(name).map(|user| &user.spec)
     }
 
     /// Makes a user that may do everything, or gives it a new password.
-    pub(super) fn put_user(&mut self, name: String, user: UserRecord) -> Answer {
+    pub(crate) fn put_user(&mut self, name: String, user: UserRecord) -> Answer {
         if let Some(declared) = self.declared_user(&name) {
             return denied(Denied::Owned { owner: declared.owner_name.clone() });
         }
@@ -128,7 +139,7 @@ impl Catalogue {
     }
 
     /// Takes in users that may do everything. Whoever was declared under such a name is there no more.
-    pub(super) fn take_in(&mut self, users: Vec<(String, UserRecord)>) {
+    pub(crate) fn take_in(&mut self, users: Vec<(String, UserRecord)>) {
         for (name, user) in users {
             self.users.by_name.remove(&name);
             self.user_index.rights.remove(&name);
@@ -137,7 +148,7 @@ impl Catalogue {
     }
 
     /// Removes the users that may do everything, but for this one.
-    pub(crate) fn keep_only_user(&mut self, kept: Option<&str>) -> Answer {
+    pub fn keep_only_user(&mut self, kept: Option<&str>) -> Answer {
         let declared = &self.users.by_name;
         self.records.users.retain(|name, _| declared.contains_key(name) || Some(name.as_str()) == kept);
         self.user_index.version += 1;
@@ -145,7 +156,7 @@ impl Catalogue {
     }
 
     /// Lets nobody in as a declared user until somebody declares it. Gives their names.
-    pub(crate) fn lock_users(&mut self) -> Vec<String> {
+    pub fn lock_users(&mut self) -> Vec<String> {
         for (name, user) in &mut self.users.by_name {
             // That of no password: the next one counts, also where it is the one that there was.
             user.spec.password_version.clear();
@@ -158,7 +169,7 @@ impl Catalogue {
     }
 
     /// The stamp of the user that may do everything; empty unless there is just one.
-    pub(crate) fn user_stamp(&self) -> String {
+    pub fn user_stamp(&self) -> String {
         let mut all = self.records.users.iter().filter(|(name, _)| !self.users.by_name.contains_key(name.as_str()));
         match (all.next(), all.next()) {
             (Some((_, only)), None) => only.stamp(),
@@ -167,12 +178,12 @@ impl Catalogue {
     }
 
     /// Whether another user than this one may do everything.
-    pub(crate) fn has_more_users_than(&self, name: &str) -> bool {
+    pub fn has_more_users_than(&self, name: &str) -> bool {
         self.records.users.keys().any(|other| other != name && !self.users.by_name.contains_key(other))
     }
 
     /// Makes a user, or makes it what is declared. Without a hash it keeps its password.
-    pub(super) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>) -> Answer {
+    pub(crate) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>) -> Answer {
         let before = self.users.by_name.get(&spec.name);
         if let Some(before) = before {
             let owner = &before.spec;
@@ -207,7 +218,7 @@ impl Catalogue {
     }
 
     /// Removes a user of this owner; or, where it is not to be deleted, makes it nobody's.
-    pub(super) fn remove_user(&mut self, name: &str, owner_uid: &str, delete: bool) -> Answer {
+    pub(crate) fn remove_user(&mut self, name: &str, owner_uid: &str, delete: bool) -> Answer {
         let Some(user) = self.users.by_name.get_mut(name).filter(|user| user.spec.owner_uid == owner_uid) else {
             return Answer::Done;
         };
@@ -232,7 +243,7 @@ fn rights_of(spec: &UserSpec) -> Arc<Rights> {
 mod tests {
 
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, records::NodeRecord};
+    use crate::{Command, StateMachine, records::NodeRecord};
 
     fn formed() -> Catalogue {
         let mut catalogue = Catalogue::default();
@@ -363,11 +374,11 @@ mod tests {
 
     #[test]
     fn declared_users_are_in_the_snapshot_and_nothing_changes_without_them() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = formed();
         assert_eq!(machine.saved().first(), Some(&1));
         declare(&mut machine.catalogue, spec("a", "1"), Some("hash"));
-        let (mut other, _) = CatalogueMachine::new();
+        let mut other = StateMachine::default();
         let version = other.catalogue.users_version();
         other.take(&machine.saved()).unwrap();
         assert_eq!(other.catalogue.users, machine.catalogue.users);

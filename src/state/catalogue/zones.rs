@@ -12,7 +12,7 @@ use super::{Catalogue, records::ShardRecord};
 use crate::majority::majority_of;
 
 /// The level from which on it counts how many mirrors of a shard, and how many voters of the catalogue, one zone has.
-pub(crate) const LEVEL_OF_MAJORITIES: u32 = 8;
+pub const LEVEL_OF_MAJORITIES: u32 = 8;
 
 /// The most voters of the catalogue.
 const CATALOGUE_VOTERS: usize = 7;
@@ -43,7 +43,7 @@ impl Catalogue {
     }
 
     /// The first so many of these nodes; from [`LEVEL_OF_MAJORITIES`] on later ones instead, where that saves the majority.
-    pub(super) fn first_of(&self, nodes: &[u64], size: usize) -> BTreeSet<u64> {
+    pub(crate) fn first_of(&self, nodes: &[u64], size: usize) -> BTreeSet<u64> {
         let by_zones =
             if self.level >= LEVEL_OF_MAJORITIES { self.outlasting(nodes.iter().copied(), size) } else { None };
         by_zones.unwrap_or_else(|| nodes.iter().copied().take(size).collect())
@@ -55,7 +55,7 @@ impl Catalogue {
     }
 
     /// What tells how safe a shard would be on some nodes. That changes only with the level, the homes and their zones.
-    pub(super) fn safety_of(&self, shard: &ShardRecord) -> impl Fn(&BTreeSet<u64>) -> Safety {
+    pub(crate) fn safety_of(&self, shard: &ShardRecord) -> impl Fn(&BTreeSet<u64>) -> Safety {
         let size = usize::from(shard.mirrors);
         let counts = self.level >= LEVEL_OF_MAJORITIES && self.outlasting(self.homes(), size).is_some();
         move |nodes: &BTreeSet<u64>| (self.zones(nodes), Reverse(if counts { self.surplus(nodes, size) } else { 0 }))
@@ -63,7 +63,7 @@ impl Catalogue {
 
     /// Whether the loss of a zone would take the majority of a shard with many mirrors, and need not. Then another zone has both a
     /// free node and fewer mirrors than can be lost, so one move leaves a mirror less too many. Not while a node's zone is unknown.
-    pub(super) fn has_a_crowded_shard(&self) -> bool {
+    pub(crate) fn has_a_crowded_shard(&self) -> bool {
         let is_crowded = |shard: &ShardRecord| {
             let size = usize::from(shard.mirrors);
             size > SAFE_IF_SPREAD
@@ -74,17 +74,17 @@ impl Catalogue {
     }
 
     /// The nodes that have a copy of the catalogue, also those that are being emptied, by their numbers.
-    pub(crate) fn members(&self) -> Vec<u64> {
+    pub fn members(&self) -> Vec<u64> {
         self.records.nodes.iter().filter(|(_, node)| !node.replaced).map(|(id, _)| *id).collect()
     }
 
     /// The nodes that are to vote in the catalogue. It goes by nothing but this copy, so all leaders want the same.
-    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+    pub fn voters(&self) -> BTreeSet<u64> {
         self.first_of(&self.members(), CATALOGUE_VOTERS)
     }
 
     /// Whether the loss of a zone would take the majority of a shard or of the catalogue, and need not.
-    pub(crate) fn has_a_crowded_zone(&self) -> bool {
+    pub fn has_a_crowded_zone(&self) -> bool {
         let members = self.members();
         let has_crowded_voters = members.iter().all(|node| self.zone(*node).is_some())
             && self.outlasting(members.iter().copied(), CATALOGUE_VOTERS).is_some_and(|best| best != self.voters());
@@ -95,10 +95,7 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        catalogue::{Command, NodeRecord},
-        majority::is_majority,
-    };
+    use crate::{Command, NodeRecord, majority::is_majority};
 
     const RAISE: Command = Command::RaiseLevel { to: LEVEL_OF_MAJORITIES };
 

@@ -2,13 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, LazyLock, PoisonError, RwLock, atomic::AtomicU32},
-    thread::available_parallelism,
+    sync::{Arc, PoisonError, RwLock, atomic::AtomicU32},
 };
 
 use ferrymq_core::ExchangeKind;
 use ferrymq_queue::{Exchange, Match, QueueId};
-use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::comparisons::Comparisons;
 use super::declared::Declared;
@@ -20,57 +18,59 @@ use super::restoration::Restoration;
 use super::users::{DeclaredUsers, UserIndex};
 
 /// The exchanges that every virtual host has.
-pub(super) const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 3] =
+pub(crate) const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 3] =
     [("amq.direct", ExchangeKind::Direct), ("amq.fanout", ExchangeKind::Fanout), ("amq.topic", ExchangeKind::Topic)];
 
 /// What there is. Changed only by [`Catalogue::apply`], on every node alike.
 #[derive(Default)]
-pub(crate) struct Catalogue {
-    pub(crate) records: Records,
-    pub(crate) logs: LogRecords,
+pub struct Catalogue {
+    /// Nodes, shards, virtual hosts, users and topics.
+    pub records: Records,
+    /// Logs and partitions.
+    pub logs: LogRecords,
     /// Nodes that are being emptied.
-    pub(crate) draining: BTreeSet<u64>,
+    pub draining: BTreeSet<u64>,
     /// Users that somebody declared; the others may do everything.
-    pub(crate) users: DeclaredUsers,
+    pub users: DeclaredUsers,
     /// What the cluster was made of, where that is a backup.
-    pub(crate) restoration: Option<Restoration>,
+    pub restoration: Option<Restoration>,
     /// Shards that are to begin with what is left of another one, in the place of which they are.
-    pub(crate) heirs: BTreeMap<u32, u32>,
+    pub heirs: BTreeMap<u32, u32>,
     /// The last level that the cluster was raised to; 0 where it never was.
-    pub(crate) level: u32,
+    pub level: u32,
     /// This copy has seen a queue that is auto-delete and not exclusive. That is not saved, and no command goes by it.
-    pub(crate) wants_renewal: bool,
+    pub wants_renewal: bool,
     /// Shards that had no leader yet since most nodes were lost, or the one that was making them of what was left: where no majority
     /// of one can come back, it goes on with what is left, as a person decided for all of them.
-    pub(crate) given_up: BTreeSet<u32>,
+    pub given_up: BTreeSet<u32>,
     /// Logs that may have lost their ends, and the number up to which each gives none to a new message.
-    pub(super) skipped: BTreeMap<u64, u64>,
+    pub(crate) skipped: BTreeMap<u64, u64>,
     /// What has come of the catalogue that the cluster is to begin with; nothing once it is formed.
-    pub(super) parts: Option<Parts>,
-    pub(super) user_index: UserIndex,
-    pub(super) partitions: Partitions,
-    pub(super) comparisons: Comparisons,
+    pub(crate) parts: Option<Parts>,
+    pub(crate) user_index: UserIndex,
+    pub(crate) partitions: Partitions,
+    pub(crate) comparisons: Comparisons,
     routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
     names: HashMap<QueueId, (String, String)>,
     /// The memory that all bindings take, about.
-    pub(crate) binding_bytes: u64,
+    pub binding_bytes: u64,
     /// The memory that all exchanges and queues take, about.
-    pub(super) named_bytes: u64,
+    pub(crate) named_bytes: u64,
     /// The exchanges that each queue is bound to.
     bound_to: BTreeSet<(QueueId, String)>,
     /// The queues that each session has for itself.
     exclusive: BTreeSet<(Owner, QueueId)>,
     /// Queues by shard.
-    pub(super) queues_in_shard: HashMap<u32, BTreeSet<u64>>,
+    pub(crate) queues_in_shard: HashMap<u32, BTreeSet<u64>>,
 }
 
 /// A queue, and the shard that it is in: for as long as it lives, or until that shard is lost.
-pub(crate) type Target = (QueueId, u32);
+pub type Target = (QueueId, u32);
 
 /// The bindings of an exchange. They have a lock of their own, which is taken after the catalogue's: a message is matched with
 /// them while others use the catalogue. That waits for this lock when a binding changes, so no costly match holds it.
 #[derive(Debug)]
-pub(crate) struct Bindings(RwLock<Exchange<Target>>);
+struct Bindings(RwLock<Exchange<Target>>);
 
 impl Bindings {
     fn new(kind: ExchangeKind) -> Arc<Self> {
@@ -108,7 +108,7 @@ impl Bindings {
 
 /// Where a message goes.
 #[derive(Debug)]
-pub(crate) enum Routed {
+pub enum Routed {
     /// There is no such exchange.
     NoExchange,
     /// Clients may not publish to it.
@@ -116,19 +116,15 @@ pub(crate) enum Routed {
     /// To these queues.
     To(Queues),
     /// To a partition that the topic has not: it has so many.
-    NoPartition { partitions: u32 },
+    NoPartition {
+        /// The number of partitions.
+        partitions: u32,
+    },
 }
-
-/// Places among patterns that a key is followed to by the task of its publisher: some tens of microseconds.
-const PLACES_AT_ONCE: usize = 512;
-
-/// Turns for keys that lead to more: they have half of the cores at most.
-static COSTLY: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))));
 
 /// The queues that a message goes to, which are found without the catalogue.
 #[derive(Debug)]
-pub(crate) struct Queues {
+pub struct Queues {
     /// Those that are bound.
     bound: Option<Arc<Bindings>>,
     /// The one that is named, or the partition.
@@ -139,7 +135,7 @@ pub(crate) struct Queues {
 
 impl Queues {
     /// The same, but for the partition, and for those that are bound in its place.
-    pub(crate) fn without_partition(self) -> Self {
+    pub fn without_partition(self) -> Self {
         let partitions = match self.partitions {
             BoundPartitions::InPlace(own) => BoundPartitions::PassedOver(own),
             other => other,
@@ -147,24 +143,14 @@ impl Queues {
         Self { bound: self.bound, one: None, partitions }
     }
 
-    /// All of them for a message with this key, each once; nothing where the process ends. A key that leads to many patterns
-    /// waits for its turn on another thread: on this one, every client that it serves would wait for the milliseconds.
-    pub(crate) async fn find(self, key: &str) -> Option<Vec<Target>> {
-        if let Some(queues) = self.find_within(PLACES_AT_ONCE, key) {
-            return Some(queues);
-        }
-        let (turn, key) = (COSTLY.acquire().await.ok()?, key.to_owned());
-        let find = move || {
-            let _turn = turn;
-            // Only now: who waits for a turn keeps no patterns that were unbound since.
-            let bound = self.bound.as_ref().map(|bound| bound.begin_match(&key).finish());
-            self.with_one(bound.unwrap_or_default())
-        };
-        spawn_blocking(find).await.ok()
+    /// Returns all of them for a message with this key, each once. This can take milliseconds, and holds no lock meanwhile.
+    pub fn find(&self, key: &str) -> Vec<Target> {
+        let bound = self.bound.as_ref().map(|bound| bound.begin_match(key).finish());
+        self.with_one(bound.unwrap_or_default())
     }
 
     /// The same at once, unless the key leads to more than so many places among the patterns.
-    pub(super) fn find_within(&self, places: usize, key: &str) -> Option<Vec<Target>> {
+    pub fn find_within(&self, places: usize, key: &str) -> Option<Vec<Target>> {
         let mut queues = Vec::new();
         if let Some(bound) = &self.bound
             && !bound.0.read().unwrap_or_else(PoisonError::into_inner).route_within(places, key, &mut queues)
@@ -187,7 +173,7 @@ impl Queues {
 
 impl Catalogue {
     /// The catalogue of these records.
-    pub(crate) fn of(records: Records, logs: LogRecords, draining: BTreeSet<u64>, users: DeclaredUsers) -> Self {
+    pub fn of(records: Records, logs: LogRecords, draining: BTreeSet<u64>, users: DeclaredUsers) -> Self {
         let mut catalogue = Self { logs, draining, users, ..Self::default() };
         for (host, content) in &records.virtual_hosts {
             for (name, exchange) in &content.exchanges {
@@ -215,19 +201,14 @@ impl Catalogue {
     }
 
     /// Whether the cluster is formed.
-    pub(crate) fn is_formed(&self) -> bool {
+    pub fn is_formed(&self) -> bool {
         !self.records.cluster_id.is_empty()
     }
 
     /// Where a message goes. Of a topic's partitions it is the one that is wanted; else, at a direct exchange, those that are
     /// bound by the key; else the key's, and where there is no key the next in turn. Costs the same whatever is bound: who may
     /// not publish is refused before that is looked at.
-    pub(crate) fn route(
-        &self,
-        (host, exchange, key): (&str, &str, &str),
-        partition: Option<u32>,
-        turn: &AtomicU32,
-    ) -> Routed {
+    pub fn route(&self, (host, exchange, key): (&str, &str, &str), partition: Option<u32>, turn: &AtomicU32) -> Routed {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Routed::NoExchange };
         if exchange.is_empty() {
             let one = content.queues.get(key).and_then(target);
@@ -248,37 +229,37 @@ impl Catalogue {
     }
 
     /// A queue by name.
-    pub(crate) fn queue(&self, host: &str, name: &str) -> Option<&QueueRecord> {
+    pub fn queue(&self, host: &str, name: &str) -> Option<&QueueRecord> {
         self.records.virtual_hosts.get(host)?.queues.get(name)
     }
 
     /// A queue by number: virtual host, name and record.
-    pub(crate) fn queue_by_id(&self, id: QueueId) -> Option<(&str, &str, &QueueRecord)> {
+    pub fn queue_by_id(&self, id: QueueId) -> Option<(&str, &str, &QueueRecord)> {
         let (host, name) = self.names.get(&id)?;
         Some((host, name, self.queue(host, name)?))
     }
 
     /// Every queue of a shard.
-    pub(crate) fn queues_of_shard(&self, shard: u32) -> BTreeSet<u64> {
+    pub fn queues_of_shard(&self, shard: u32) -> BTreeSet<u64> {
         self.queues_in_shard.get(&shard).cloned().unwrap_or_default()
     }
 
     /// The queues that a session has for itself.
-    pub(crate) fn queues_of_session(&self, session: Owner) -> impl Iterator<Item = QueueId> {
+    pub fn queues_of_session(&self, session: Owner) -> impl Iterator<Item = QueueId> {
         self.exclusive.range((session, QueueId::MIN)..=(session, QueueId::MAX)).map(|(_, queue)| *queue)
     }
 
     /// All queues that sessions have for themselves, and whose each is.
-    pub(crate) fn exclusive_queues(&self) -> impl Iterator<Item = (Owner, QueueId)> {
+    pub fn exclusive_queues(&self) -> impl Iterator<Item = (Owner, QueueId)> {
         self.exclusive.iter().copied()
     }
 
     /// An exchange by name.
-    pub(crate) fn exchange(&self, host: &str, name: &str) -> Option<&ExchangeRecord> {
+    pub fn exchange(&self, host: &str, name: &str) -> Option<&ExchangeRecord> {
         self.records.virtual_hosts.get(host)?.exchanges.get(name)
     }
 
-    pub(super) fn add_virtual_host(&mut self, host: &str) {
+    pub(crate) fn add_virtual_host(&mut self, host: &str) {
         if self.records.virtual_hosts.contains_key(host) {
             return;
         }
@@ -288,7 +269,7 @@ impl Catalogue {
         }
     }
 
-    pub(super) fn add_exchange(&mut self, host: &str, name: &str, exchange: ExchangeRecord) {
+    pub(crate) fn add_exchange(&mut self, host: &str, name: &str, exchange: ExchangeRecord) {
         self.comparisons.forget(host, name);
         self.routes_of(host).insert(name.to_owned(), Bindings::new(exchange.kind));
         if let Some(content) = self.records.virtual_hosts.get_mut(host)
@@ -298,7 +279,7 @@ impl Catalogue {
         }
     }
 
-    pub(super) fn remove_exchange(&mut self, host: &str, name: &str) {
+    pub(crate) fn remove_exchange(&mut self, host: &str, name: &str) {
         // A topic has its exchange made again, and its partitions are there still.
         if !self.records.topics.contains_key(&(host.to_owned(), name.to_owned())) {
             self.forget_topic_log(host, name);
@@ -323,7 +304,7 @@ impl Catalogue {
         }
     }
 
-    pub(super) fn add_queue(&mut self, host: &str, name: &str, queue: QueueRecord) {
+    pub(crate) fn add_queue(&mut self, host: &str, name: &str, queue: QueueRecord) {
         self.comparisons.forget_those_with(host, name);
         self.index_queue(host, name, &queue);
         if let Some(content) = self.records.virtual_hosts.get_mut(host)
@@ -334,13 +315,13 @@ impl Catalogue {
     }
 
     /// The exchanges that a queue is bound to.
-    pub(super) fn exchanges_of(&self, id: QueueId) -> impl Iterator<Item = &str> {
+    pub(crate) fn exchanges_of(&self, id: QueueId) -> impl Iterator<Item = &str> {
         let bound = self.bound_to.range((id, String::new())..).take_while(move |(queue, _)| *queue == id);
         bound.map(|(_, exchange)| exchange.as_str())
     }
 
     /// Removes a queue and its bindings; exchanges that are to go with their last binding go too.
-    pub(super) fn remove_queue(&mut self, host: &str, name: &str) -> Option<QueueRecord> {
+    pub(crate) fn remove_queue(&mut self, host: &str, name: &str) -> Option<QueueRecord> {
         let content = self.records.virtual_hosts.get(host)?;
         let id = QueueId::new(content.queues.get(name)?.id)?;
         let bindings: Vec<BindingRecord> =
@@ -362,7 +343,7 @@ impl Catalogue {
         Some(queue)
     }
 
-    pub(super) fn add_binding(&mut self, host: &str, binding: BindingRecord, queue: QueueId) {
+    pub(crate) fn add_binding(&mut self, host: &str, binding: BindingRecord, queue: QueueId) {
         if let Some(queue) = self.target(queue) {
             self.route_binding(host, &binding, queue);
         }
@@ -375,7 +356,7 @@ impl Catalogue {
         }
     }
 
-    pub(super) fn remove_binding(&mut self, host: &str, binding: &BindingRecord, queue: QueueId) {
+    pub(crate) fn remove_binding(&mut self, host: &str, binding: &BindingRecord, queue: QueueId) {
         let target = self.target(queue);
         let Some(content) = self.records.virtual_hosts.get_mut(host) else { return };
         if !content.bindings.remove(binding) {
@@ -399,7 +380,7 @@ impl Catalogue {
     }
 
     /// Puts all queues of a shard into another one, and routes to them there.
-    pub(super) fn move_queues(&mut self, from: u32, to: u32) {
+    pub(crate) fn move_queues(&mut self, from: u32, to: u32) {
         for (host, content) in &mut self.records.virtual_hosts {
             let mut moved = HashMap::new();
             for (name, queue) in content.queues.iter_mut().filter(|(_, queue)| queue.shard == from) {
@@ -422,13 +403,13 @@ impl Catalogue {
     }
 
     /// How many queues are bound to an exchange by just this key or pattern.
-    pub(super) fn queues_bound_by(&self, host: &str, exchange: &str, key: &str) -> usize {
+    pub(crate) fn queues_bound_by(&self, host: &str, exchange: &str, key: &str) -> usize {
         let route = self.routes.get(host).and_then(|routes| routes.get(exchange));
         route.map_or(0, |route| route.0.read().unwrap_or_else(PoisonError::into_inner).queues_bound_by(key))
     }
 
     /// Whether an exchange has no bindings.
-    pub(super) fn is_unused(&self, host: &str, exchange: &str) -> bool {
+    pub(crate) fn is_unused(&self, host: &str, exchange: &str) -> bool {
         self.routes.get(host).and_then(|routes| routes.get(exchange)).is_none_or(|route| route.is_unused())
     }
 
@@ -466,7 +447,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::catalogue::{Answer, Command, NodeRecord, timing::fastest};
+    use crate::{Answer, Command, NodeRecord, timing::fastest};
 
     const OWNER: Owner = Owner { node: 1, run: 1, session: 1 };
 

@@ -7,7 +7,7 @@ use std::{collections::HashMap, fmt, sync::OnceLock};
 use ferrymq_core::Kind;
 use regex::{Regex, RegexBuilder};
 
-use crate::catalogue::PermissionRecord;
+use crate::PermissionRecord;
 
 /// The most characters of an expression.
 const MOST_CHARACTERS: usize = 1024;
@@ -20,7 +20,7 @@ const DEFAULT_EXCHANGE: &str = "amq.default";
 
 /// What a user wants to do with something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Permission {
+pub enum Permission {
     /// Make it or delete it.
     Configure,
     /// Put messages into it; of a queue: bind it.
@@ -40,36 +40,46 @@ impl fmt::Display for Permission {
 }
 
 /// What something is called in permissions.
-pub(crate) fn known_as(kind: Kind, name: &str) -> &str {
+pub fn known_as(kind: Kind, name: &str) -> &str {
     if kind == Kind::Exchange && name.is_empty() { DEFAULT_EXCHANGE } else { name }
 }
 
 /// Why an expression cannot be one of a permission.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvalidPattern {
+pub enum InvalidPattern {
+    /// It has too many characters.
     #[error("it has {characters} characters; at most {MOST_CHARACTERS} are allowed")]
-    TooLong { characters: usize },
+    TooLong {
+        /// How many it has.
+        characters: usize,
+    },
+    /// It takes too much memory.
     #[error("it takes too much memory; write it with fewer repetitions")]
     TooBig,
+    /// It takes too long to compile.
     #[error(
         "it ignores the case of classes with many characters, which takes too long; write those that are meant, such as [a-z0-9_]"
     )]
     TooSlow,
+    /// It is no regular expression.
     #[error("{0}")]
     Syntax(String),
 }
 
 /// Names that an expression matches.
 #[derive(Debug)]
-pub(crate) enum Pattern {
+pub enum Pattern {
+    /// No name.
     Nothing,
+    /// Every name.
     Everything,
+    /// The names that this matches.
     Matching(Regex),
 }
 
 impl Pattern {
     /// The names that are meant.
-    pub(crate) fn new(expression: &str) -> Result<Self, InvalidPattern> {
+    pub fn new(expression: &str) -> Result<Self, InvalidPattern> {
         match expression {
             "" => return Ok(Self::Nothing),
             ".*" => return Ok(Self::Everything),
@@ -90,7 +100,8 @@ impl Pattern {
         })
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    /// Returns whether the expression matches this name.
+    pub fn matches(&self, name: &str) -> bool {
         match self {
             Self::Nothing => false,
             Self::Everything => true,
@@ -120,26 +131,27 @@ fn ignores_case_of_many(expression: &str) -> bool {
 
 /// What a declared user may do. Its expressions are compiled once, when they are first asked for.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub struct Rights {
     permissions: Vec<PermissionRecord>,
     compiled: OnceLock<HashMap<String, HostRights>>,
 }
 
 /// What a declared user may do on one virtual host.
 #[derive(Debug)]
-pub(crate) struct HostRights {
+pub struct HostRights {
     configure: Pattern,
     write: Pattern,
     read: Pattern,
 }
 
 impl Rights {
-    pub(crate) fn of(permissions: Vec<PermissionRecord>) -> Self {
+    /// Returns the rights that these permissions give.
+    pub fn of(permissions: Vec<PermissionRecord>) -> Self {
         Self { permissions, compiled: OnceLock::new() }
     }
 
     /// What it may do on a virtual host, if it may use that at all.
-    pub(crate) fn on(&self, host: &str) -> Option<&HostRights> {
+    pub fn on(&self, host: &str) -> Option<&HostRights> {
         self.compiled.get_or_init(|| self.compile()).get(host)
     }
 
@@ -165,7 +177,8 @@ impl HostRights {
         }
     }
 
-    pub(crate) fn allow(&self, permission: Permission, kind: Kind, name: &str) -> bool {
+    /// Returns whether the user may do this with an exchange or a queue.
+    pub fn allow(&self, permission: Permission, kind: Kind, name: &str) -> bool {
         let pattern = match permission {
             Permission::Configure => &self.configure,
             Permission::Write => &self.write,

@@ -5,7 +5,7 @@ use ferrymq_queue::{QueueId, SKIPPED_TO};
 use super::{Catalogue, command::Answer};
 
 /// The level from which on a log that may have lost its end skips offsets.
-pub(crate) const LEVEL_OF_SKIPPING: u32 = 5;
+pub const LEVEL_OF_SKIPPING: u32 = 5;
 
 /// Numbers for each millisecond: more than a log gives in that time, and few enough for clients that count in doubles.
 const NUMBERS_A_MILLISECOND: u64 = 1000;
@@ -14,13 +14,13 @@ const WITHOUT_CLOCK: u64 = 1 << 32;
 
 /// When a log skipped that gave this offset (milliseconds since 1970), later by a microsecond for each message since. None for an
 /// offset that no skip leads to.
-pub(crate) fn time_of_skipped(offset: u64) -> Option<u64> {
+pub fn time_of_skipped(offset: u64) -> Option<u64> {
     SKIPPED_TO.contains(&offset).then_some(offset / NUMBERS_A_MILLISECOND)
 }
 
 impl Catalogue {
     /// The logs of a shard give no new message a number up to this one.
-    pub(super) fn skip_offsets(&mut self, shard: u32, upto: u64) -> Answer {
+    pub(crate) fn skip_offsets(&mut self, shard: u32, upto: u64) -> Answer {
         // Whatever comes of it: who does not know this command does not get past it.
         self.level = self.level.max(LEVEL_OF_SKIPPING);
         for log in self.logs_of_shard(shard) {
@@ -31,14 +31,14 @@ impl Catalogue {
     }
 
     /// The logs of a shard that skip numbers, and up to which.
-    pub(crate) fn skipped_in(&self, shard: u32) -> Vec<(QueueId, u64)> {
+    pub fn skipped_in(&self, shard: u32) -> Vec<(QueueId, u64)> {
         let queues = self.queues_in_shard.get(&shard).into_iter().flatten();
         queues.filter_map(|id| Some((QueueId::new(*id)?, *self.skipped.get(id)?))).collect()
     }
 
     /// A number that no log of a shard has got to, in whichever history, at this time (milliseconds since 1970). None where the
     /// shard has no logs.
-    pub(crate) fn beyond_all_offsets(&self, shard: u32, time: u64) -> Option<u64> {
+    pub fn beyond_all_offsets(&self, shard: u32, time: u64) -> Option<u64> {
         let logs = self.logs_of_shard(shard);
         let before = logs.iter().map(|log| self.skipped.get(&log.get()).copied().unwrap_or(0)).max()?;
         let by_clock = time.saturating_mul(NUMBERS_A_MILLISECOND).clamp(*SKIPPED_TO.start(), *SKIPPED_TO.end());
@@ -47,7 +47,7 @@ impl Catalogue {
 
     /// A time (milliseconds since 1970) before which all messages came that were restored into logs: each shard skips to the time
     /// at which it has all of its own. None while that goes on, or where no log has skipped.
-    pub(crate) fn logs_restored_by(&self) -> Option<u64> {
+    pub fn logs_restored_by(&self) -> Option<u64> {
         let latest = self.skipped.values().max().filter(|_| !self.is_restoring())?;
         Some(latest / NUMBERS_A_MILLISECOND)
     }
@@ -61,13 +61,13 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command, Retention, lost::tests::of};
+    use crate::{Command, Retention, StateMachine, lost::tests::of};
 
     const NOW: u64 = 1_800_000_000_000;
 
     #[test]
     fn a_log_skips_further_at_each_loss_whatever_the_clock_says_and_in_whichever_shard_it_is() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = of(1, 1);
         let Answer::Queue { id, shard, .. } = machine.catalogue.declare_log("/", "l", None, Retention::default())
         else {
@@ -80,7 +80,7 @@ mod tests {
             machine.catalogue.apply(Command::SkipOffsets { shard: now_in, upto });
             machine.catalogue.apply(Command::ShardLost { shard: now_in });
             let saved = machine.saved();
-            machine = CatalogueMachine::new().0;
+            machine = StateMachine::default();
             machine.take(&saved).unwrap();
             now_in = machine.catalogue.records.next_shard;
             assert_eq!(machine.catalogue.skipped_in(now_in), [(log, upto)]);

@@ -6,7 +6,7 @@
 //! recorded:
 //!
 //! ```text
-//! cargo test -p ferrymq-broker --lib recorded -- --ignored record
+//! cargo test -p ferrymq-catalogue --lib recorded -- --ignored record
 //! ```
 
 use std::fmt::{Debug, Write as _};
@@ -17,15 +17,14 @@ use std::{fs, iter};
 use bytes::Bytes;
 use ferrymq_core::ExchangeKind;
 use ferrymq_queue::QueueId;
-use ferrymq_replication::{Applied, Machine as _};
 
 use super::{
-    Answer, BindingRecord, Catalogue, CatalogueMachine, Command, ExchangeRecord, NodeRecord, Owner, PermissionRecord,
-    Retention, TopicBindingSpec, TopicLogSpec, TopicQueueSpec, TopicSpec, UserRecord, UserSpec,
+    Answer, BindingRecord, Catalogue, Command, ExchangeRecord, NodeRecord, Owner, PermissionRecord, Retention,
+    StateMachine, TopicBindingSpec, TopicLogSpec, TopicQueueSpec, TopicSpec, UserRecord, UserSpec,
 };
 
 /// Cargo runs tests in their package's folder.
-const FOLDER: &str = "catalogue/recorded";
+const FOLDER: &str = "recorded";
 
 #[test]
 fn every_version_makes_the_same_of_a_log() {
@@ -38,7 +37,7 @@ fn every_version_makes_the_same_of_a_log() {
         assert_eq!(replay(&log, false).0, state, "{}", path.display());
         assert_eq!(replay(&log, true).0, state, "{}, by snapshots after every command", path.display());
         let snapshot = fs::read_to_string(path.with_extension("snapshot")).unwrap();
-        let mut machine = CatalogueMachine::new().0;
+        let mut machine = StateMachine::default();
         machine.take(&bytes(snapshot.trim_end())).unwrap();
         assert!(state.ends_with(&in_words(&machine.catalogue)), "{}, from its snapshot", path.display());
     }
@@ -49,7 +48,7 @@ fn every_version_makes_the_same_of_a_log() {
 fn record() {
     let path = Path::new(FOLDER).join(concat!(env!("CARGO_PKG_VERSION"), ".log"));
     assert!(!path.exists(), "{} is recorded already", path.display());
-    let log: Vec<Bytes> = story().iter().map(|command| CatalogueMachine::encode(command).unwrap()).collect();
+    let log: Vec<Bytes> = story().iter().map(|command| StateMachine::encode(command).unwrap()).collect();
     let lines: String = log.iter().map(|command| hex(command) + "\n").collect();
     let (state, machine) = replay(&log, false);
     fs::create_dir_all(FOLDER).unwrap();
@@ -59,14 +58,14 @@ fn record() {
 }
 
 /// What becomes of a log, in words.
-fn replay(log: &[Bytes], snapshots: bool) -> (String, CatalogueMachine) {
-    let (mut machine, mut text) = (CatalogueMachine::new().0, String::new());
+fn replay(log: &[Bytes], snapshots: bool) -> (String, StateMachine) {
+    let (mut machine, mut text) = (StateMachine::default(), String::new());
     for (index, command) in iter::zip(1.., log) {
-        let answer = machine.apply(Applied { index, term: 1, time: 0 }, command.clone(), &mut Vec::new());
-        writeln!(text, "{index}: {}", answered(&CatalogueMachine::decode(&answer).unwrap())).unwrap();
+        let answer = machine.apply(index, command);
+        writeln!(text, "{index}: {}", answered(&answer)).unwrap();
         if snapshots {
             let snapshot = machine.saved();
-            machine = CatalogueMachine::new().0;
+            machine = StateMachine::default();
             machine.take(&snapshot).unwrap();
         }
     }

@@ -12,7 +12,7 @@ const REMEMBERED: usize = 1024;
 
 /// What must not have changed since a command was decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub enum Subject {
     /// Who is a node, and who is being emptied.
     Nodes,
     /// One topic, user, exchange or binding, by a hash of its name.
@@ -21,7 +21,7 @@ pub(crate) enum Subject {
 
 impl Subject {
     /// The topic or user that a command declares or removes. Any other one may change the nodes; these can only end a drain.
-    pub(crate) fn of(command: &Command) -> Self {
+    pub fn of(command: &Command) -> Self {
         let mut hasher = DefaultHasher::new();
         match command {
             Command::DeclareTopic { topic, .. } | Command::DeclareTopicWithLog { topic, .. } => {
@@ -38,7 +38,7 @@ impl Subject {
     }
 
     /// The exchange or binding that a command removes. These have no numbers: it would remove one that was made anew as well.
-    pub(crate) fn removed_by(command: &Command) -> Option<Self> {
+    pub fn removed_by(command: &Command) -> Option<Self> {
         let mut hasher = DefaultHasher::new();
         match command {
             Command::DeleteExchange { virtual_host, name, .. } => ("exchange", virtual_host, name).hash(&mut hasher),
@@ -53,7 +53,7 @@ impl Subject {
 
 /// The last changes, as one copy has applied them. They are not saved, and no command goes by them.
 #[derive(Default)]
-pub(super) struct Changes {
+pub(crate) struct Changes {
     /// All behind this entry are there. Not known of a snapshot until a command follows it.
     known_since: Option<u64>,
     /// With their entries, the oldest first.
@@ -62,7 +62,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// A command was applied at this entry, and has changed this or nothing.
-    pub(super) fn note(&mut self, index: u64, changed: Option<Subject>) {
+    pub(crate) fn note(&mut self, index: u64, changed: Option<Subject>) {
         self.known_since.get_or_insert(index.saturating_sub(1));
         self.last.extend(changed.map(|subject| (index, subject)));
         if self.last.len() > REMEMBERED {
@@ -71,12 +71,12 @@ impl Changes {
     }
 
     /// Whether it is certain that something has not changed behind an entry.
-    pub(super) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
+    pub(crate) fn is_same_since(&self, subject: Subject, index: u64) -> bool {
         self.known_since.is_some_and(|since| since <= index) && !self.has_changed_since(subject, index)
     }
 
     /// Whether it is certain that it has.
-    pub(super) fn has_changed_since(&self, subject: Subject, index: u64) -> bool {
+    pub(crate) fn has_changed_since(&self, subject: Subject, index: u64) -> bool {
         self.last.iter().rev().take_while(|(at, _)| *at > index).any(|(_, changed)| *changed == subject)
     }
 }

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The level from which on shards go into as many zones as there are whenever the nodes change, and not only with a node's zone.
-pub(crate) const LEVEL_OF_SPREADING: u32 = 6;
+pub const LEVEL_OF_SPREADING: u32 = 6;
 
 /// Shards made for each number of mirrors that is in use.
 const SHARDS_IN_POOL: usize = 12;
@@ -24,7 +24,7 @@ const NO_NODE: u64 = 0;
 impl Catalogue {
     /// The shard for a new queue: of those with this many mirrors, the one with the fewest queues. Makes them where there
     /// are none.
-    pub(super) fn shard_for(&mut self, mirrors: u8) -> Option<u32> {
+    pub(crate) fn shard_for(&mut self, mirrors: u8) -> Option<u32> {
         let wanted = usize::from(mirrors.max(1));
         self.keep_nodes_for(wanted);
         let mirrors = self.pool_for(wanted);
@@ -36,7 +36,7 @@ impl Catalogue {
     }
 
     /// How many mirrors a new queue gets that asks for so many.
-    pub(super) fn pool_for(&self, wanted: usize) -> usize {
+    pub(crate) fn pool_for(&self, wanted: usize) -> usize {
         let homes = self.homes().count();
         // Shards have more mirrors than there are nodes only where most of those were lost. A queue waits with them for others
         // to come in: with fewer mirrors, it would have fewer for good.
@@ -63,7 +63,7 @@ impl Catalogue {
     }
 
     /// Nodes for a shard, over as many zones as there are, and the one that is to lead it: with each turn another one.
-    pub(super) fn spread(&self, nodes: &[u64], turn: usize, mirrors: usize) -> Option<(BTreeSet<u64>, u64)> {
+    pub(crate) fn spread(&self, nodes: &[u64], turn: usize, mirrors: usize) -> Option<(BTreeSet<u64>, u64)> {
         let mut nodes = nodes.to_vec();
         // A whole round of turns ends where the next one begins: it has been so from the first version on.
         let by = (turn - turn.checked_div(nodes.len())?) % nodes.len();
@@ -88,7 +88,7 @@ impl Catalogue {
     /// The nodes that may begin a shard: none once it has had a leader. Those that it was made with, or who has their places
     /// by now: who came in the place of another has no data, and nor had that one of a shard that never began. Where nobody
     /// is left, those that it is placed on.
-    pub(crate) fn first_voters(&self, shard: &ShardRecord) -> BTreeSet<u64> {
+    pub fn first_voters(&self, shard: &ShardRecord) -> BTreeSet<u64> {
         if shard.begun {
             return BTreeSet::new();
         }
@@ -102,7 +102,7 @@ impl Catalogue {
     }
 
     /// Takes a node in. One of its ordinal that was there before is replaced by it; where there was none, it gets its share.
-    pub(super) fn add_node(&mut self, node: NodeRecord) -> Answer {
+    pub(crate) fn add_node(&mut self, node: NodeRecord) -> Answer {
         if let Some((id, _)) = self.records.nodes.iter().find(|(_, known)| known.uuid == node.uuid) {
             return Answer::Node { id: *id };
         }
@@ -138,7 +138,7 @@ impl Catalogue {
     }
 
     /// Notes where a node is. Shards that are in fewer zones by that than they could be go elsewhere.
-    pub(super) fn set_zone(&mut self, ordinal: u32, zone: String) -> Answer {
+    pub(crate) fn set_zone(&mut self, ordinal: u32, zone: String) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return no_broker(ordinal) };
         let Some(record) = self.records.nodes.get_mut(&node).filter(|record| record.zone.as_ref() != Some(&zone))
         else {
@@ -151,7 +151,7 @@ impl Catalogue {
     }
 
     /// Empties a node, or lets it have its share again.
-    pub(super) fn set_draining(&mut self, ordinal: u32, draining: bool) -> Answer {
+    pub(crate) fn set_draining(&mut self, ordinal: u32, draining: bool) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return no_broker(ordinal) };
         if !draining {
             if self.draining.remove(&node) {
@@ -181,7 +181,7 @@ impl Catalogue {
     }
 
     /// A node that was emptied goes for good.
-    pub(super) fn remove_node(&mut self, ordinal: u32) -> Answer {
+    pub(crate) fn remove_node(&mut self, ordinal: u32) -> Answer {
         let Some(node) = self.node_of(ordinal) else { return Answer::Done };
         let held = self.records.shards.values().filter(|shard| shard.placed_on.contains(&node)).count();
         if held > 0 || !self.draining.remove(&node) {
@@ -196,7 +196,7 @@ impl Catalogue {
 
     /// Has shards held by as many nodes as they were made with, as far as there are any: with most nodes, they may have lost most
     /// of those.
-    pub(super) fn fill_places(&mut self) {
+    pub(crate) fn fill_places(&mut self) {
         let lacks = |shard: &ShardRecord| shard.placed_on.len() < usize::from(shard.mirrors);
         let few: Vec<u32> = self.records.shards.iter().filter(|(_, shard)| lacks(shard)).map(|(id, _)| *id).collect();
         for id in few {
@@ -209,7 +209,7 @@ impl Catalogue {
     }
 
     /// A node is none any more: what was its own goes with it.
-    pub(super) fn give_up(&mut self, node: u64) {
+    pub(crate) fn give_up(&mut self, node: u64) {
         if let Some(record) = self.records.nodes.get_mut(&node) {
             record.replaced = true;
         }
@@ -218,29 +218,29 @@ impl Catalogue {
     }
 
     /// A node by its place in the StatefulSet.
-    pub(crate) fn node_of(&self, ordinal: u32) -> Option<u64> {
+    pub fn node_of(&self, ordinal: u32) -> Option<u64> {
         let mut nodes = self.records.nodes.iter().filter(|(_, node)| !node.replaced);
         nodes.find(|(_, node)| node.ordinal == ordinal).map(|(id, _)| *id)
     }
 
     /// The nodes that shards may be placed on.
-    pub(super) fn homes(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn homes(&self) -> impl Iterator<Item = u64> {
         let nodes = self.records.nodes.iter().filter(|(id, node)| !node.replaced && !self.draining.contains(id));
         nodes.map(|(id, _)| *id)
     }
 
-    pub(super) fn zone(&self, node: u64) -> Option<&str> {
+    pub(crate) fn zone(&self, node: u64) -> Option<&str> {
         self.records.nodes.get(&node).and_then(|node| node.zone.as_deref())
     }
 
     /// In how many zones these nodes are; one without a zone is in one of its own.
-    pub(super) fn zones(&self, nodes: &BTreeSet<u64>) -> usize {
+    pub(crate) fn zones(&self, nodes: &BTreeSet<u64>) -> usize {
         let named: BTreeSet<&str> = nodes.iter().filter_map(|node| self.zone(*node)).collect();
         named.len() + nodes.iter().filter(|node| self.zone(**node).is_none()).count()
     }
 
     /// How many shards each node is to hold, of those that may hold any.
-    pub(super) fn loads(&self) -> BTreeMap<u64, usize> {
+    pub(crate) fn loads(&self) -> BTreeMap<u64, usize> {
         let mut loads: BTreeMap<u64, usize> = self.homes().map(|node| (node, 0)).collect();
         for node in self.records.shards.values().flat_map(|shard| &shard.placed_on) {
             if let Some(load) = loads.get_mut(node) {
@@ -269,7 +269,7 @@ impl Catalogue {
 
     /// Where a shard's replica on `from` would best go, but for some nodes: where the shard is safest, and to who has the
     /// least: from [`LEVEL_OF_POOLS`] on of its pool, and then of all.
-    pub(super) fn replacement(&self, shard: u32, from: u64, but: &BTreeSet<u64>) -> Option<u64> {
+    pub(crate) fn replacement(&self, shard: u32, from: u64, but: &BTreeSet<u64>) -> Option<u64> {
         let shard = self.records.shards.get(&shard)?;
         let free = self.loads().into_iter().filter(|(node, _)| !shard.placed_on.contains(node) && !but.contains(node));
         let safety = self.safety_of(shard);
@@ -280,7 +280,7 @@ impl Catalogue {
         best.map(|(node, _)| node)
     }
 
-    pub(super) fn move_replica(&mut self, shard: u32, from: u64, to: u64) {
+    pub(crate) fn move_replica(&mut self, shard: u32, from: u64, to: u64) {
         let leads = self.leads();
         let Some(shard) = self.records.shards.get_mut(&shard) else { return };
         shard.placed_on = Self::moved(shard, from, to);
@@ -291,7 +291,7 @@ impl Catalogue {
     }
 
     /// A node is back. Where it has less than its share, as others took its places while a cluster was restored, it gets that.
-    pub(super) fn give_share_back(&mut self, node: u64) {
+    pub(crate) fn give_share_back(&mut self, node: u64) {
         let loads = self.loads();
         let most = loads.values().copied().max().unwrap_or(0);
         if loads.get(&node).is_some_and(|load| load + 1 < most) {
@@ -301,7 +301,7 @@ impl Catalogue {
 
     /// Moves replicas and leaders until every node has about as many as every other. No shard is less safe by that; from
     /// [`LEVEL_OF_SPREADING`] on each is in as many zones as there are, and from [`LEVEL_OF_MAJORITIES`] on none has too many in one.
-    pub(super) fn rebalance(&mut self) {
+    pub(crate) fn rebalance(&mut self) {
         if self.is_to_spread() {
             self.spread_over_zones();
         }
@@ -318,7 +318,7 @@ impl Catalogue {
 
     /// Whether a shard is in fewer zones than it could be. Not while a node's zone is unknown, as when it has just come in: it
     /// would count as a zone of its own, and get every such shard. Zones are only counted: every node asks several times a second.
-    pub(crate) fn could_be_spread(&self) -> bool {
+    pub fn could_be_spread(&self) -> bool {
         let there_are = self.zones(&self.homes().collect());
         let lacks_one = |shard: &ShardRecord| self.zones(&shard.placed_on) < shard.placed_on.len().min(there_are);
         self.homes().all(|node| self.zone(node).is_some()) && self.records.shards.values().any(lacks_one)
@@ -330,7 +330,7 @@ impl Catalogue {
     }
 
     /// Rebalances only where that makes shards safer.
-    pub(super) fn keep_spread(&mut self) {
+    pub(crate) fn keep_spread(&mut self) {
         if self.is_to_spread() {
             self.rebalance();
         }
@@ -363,7 +363,7 @@ impl Catalogue {
     }
 
     /// A replica of one of the shards that are `wanted`, which can go from one node to the other and leave it no less safe.
-    pub(super) fn replica_that_fits(
+    pub(crate) fn replica_that_fits(
         &self,
         from: u64,
         to: u64,
@@ -390,7 +390,7 @@ impl Catalogue {
 }
 
 /// From whom to whom something could go to make these more even: who has the most first, to who has the least first.
-pub(super) fn uneven(loads: &BTreeMap<u64, usize>) -> Vec<(u64, u64)> {
+pub(crate) fn uneven(loads: &BTreeMap<u64, usize>) -> Vec<(u64, u64)> {
     let mut by_load: Vec<(usize, u64)> = loads.iter().map(|(node, load)| (*load, *node)).collect();
     by_load.sort_unstable();
     let from_most = by_load.iter().rev();
@@ -407,7 +407,7 @@ fn no_broker(ordinal: u32) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalogue::{CatalogueMachine, Command};
+    use crate::{Command, StateMachine};
 
     fn node(ordinal: u32, zone: Option<&str>) -> NodeRecord {
         let (uuid, zone) = (format!("u-{ordinal}"), zone.map(str::to_owned));
@@ -561,10 +561,10 @@ mod tests {
 
     #[test]
     fn what_is_draining_is_in_the_snapshot() {
-        let (mut machine, _) = CatalogueMachine::new();
+        let mut machine = StateMachine::default();
         machine.catalogue = of(&[None; 4], 3);
         drain(&mut machine.catalogue, 0, true);
-        let (mut other, _) = CatalogueMachine::new();
+        let mut other = StateMachine::default();
         other.take(&machine.saved()).unwrap();
         assert_eq!(other.catalogue.draining, BTreeSet::from([1]));
         assert_eq!(other.catalogue.records.shards, machine.catalogue.records.shards);
