@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ferrymq_core::{ExchangeName, Identity, Kind, QueueName, Refusal, VirtualHostName};
-
-use crate::{
-    catalogue::Standing,
-    node::Inner,
+use ferrymq_catalogue::{
+    Standing,
     rights::{Permission, Rights, known_as},
 };
+use ferrymq_core::{ExchangeName, Identity, Kind, QueueName, Refusal, VirtualHostName};
+
+use crate::clients::Sessions;
 
 /// Exchanges for which it is remembered that the user may publish to them.
 const REMEMBERED: usize = 16;
@@ -40,9 +40,10 @@ enum Allowed {
 
 impl Access {
     /// What a user may do, where it may use the virtual host at all.
-    pub(crate) fn open(node: &Inner, identity: &Identity, host: VirtualHostName) -> Result<Self, Refusal> {
+    pub(crate) fn open(node: &Sessions, identity: &Identity, host: VirtualHostName) -> Result<Self, Refusal> {
         let Identity { user, number, .. } = identity.clone();
-        let (version, standing) = node.catalogue(|catalogue| (catalogue.users_version(), catalogue.standing(&user)))?;
+        let (version, standing) =
+            node.catalogue.read(|catalogue| (catalogue.users_version(), catalogue.standing(&user)))?;
         let allowed = allowed(number, standing);
         let may_use = match &allowed {
             Allowed::Nothing => false,
@@ -57,8 +58,8 @@ impl Access {
     }
 
     /// Whether the user is still there.
-    pub(crate) fn is_valid(&self, node: &Inner) -> bool {
-        node.catalogue(|catalogue| is_same(self.number, &catalogue.standing(&self.user))).unwrap_or(true)
+    pub(crate) fn is_valid(&self, node: &Sessions) -> bool {
+        node.catalogue.read(|catalogue| is_same(self.number, &catalogue.standing(&self.user))).unwrap_or(true)
     }
 
     pub(crate) fn user(&self) -> &Arc<str> {
@@ -70,18 +71,23 @@ impl Access {
     }
 
     /// Refuses what the user may not do with a queue.
-    pub(crate) fn to_queue(&self, node: &Inner, permission: Permission, name: &QueueName) -> Result<(), Refusal> {
+    pub(crate) fn to_queue(&self, node: &Sessions, permission: Permission, name: &QueueName) -> Result<(), Refusal> {
         self.check(node, permission, Kind::Queue, name.as_str())
     }
 
     /// Refuses what the user may not do with an exchange.
-    pub(crate) fn to_exchange(&self, node: &Inner, permission: Permission, name: &ExchangeName) -> Result<(), Refusal> {
+    pub(crate) fn to_exchange(
+        &self,
+        node: &Sessions,
+        permission: Permission,
+        name: &ExchangeName,
+    ) -> Result<(), Refusal> {
         self.check(node, permission, Kind::Exchange, name.as_str())
     }
 
     /// Refuses a publish that the user may not make. The version is the catalogue's, as it was when the message began or
     /// was routed: while that stays, an exchange is looked up once.
-    pub(crate) fn to_publish(&self, node: &Inner, version: u64, exchange: &ExchangeName) -> Result<(), Refusal> {
+    pub(crate) fn to_publish(&self, node: &Sessions, version: u64, exchange: &ExchangeName) -> Result<(), Refusal> {
         {
             let known = self.known();
             let is_current = known.version == version;
@@ -100,7 +106,7 @@ impl Access {
         Ok(())
     }
 
-    fn check(&self, node: &Inner, permission: Permission, kind: Kind, name: &str) -> Result<(), Refusal> {
+    fn check(&self, node: &Sessions, permission: Permission, kind: Kind, name: &str) -> Result<(), Refusal> {
         let allows = match self.current(node)? {
             Allowed::Nothing => false,
             Allowed::Everything => true,
@@ -117,9 +123,9 @@ impl Access {
     }
 
     /// What the user may do now.
-    fn current(&self, node: &Inner) -> Result<Allowed, Refusal> {
+    fn current(&self, node: &Sessions) -> Result<Allowed, Refusal> {
         let before = self.known().version;
-        let changed = node.catalogue(|catalogue| {
+        let changed = node.catalogue.read(|catalogue| {
             let version = catalogue.users_version();
             (version != before).then(|| (version, catalogue.standing(&self.user)))
         })?;

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_catalogue::{Command, NodeRecord, rights::Pattern};
 use ferrymq_queue::Request;
 use ferrymq_replication::{Applied, Machine as _, StateReader};
 use ferrymq_wire::Write as _;
@@ -13,9 +14,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 
 use crate::{
-    catalogue::{CatalogueMachine, Command, NodeRecord},
     link::{Accepting, Call, Hello, Listener, Notice, Receive, Reply, Stream, Tell, decode, encode, listen},
-    rights::Pattern,
+    metadata::CatalogueMachine,
 };
 
 /// What a node asks another one or tells it, as `link/frame.rs` numbers it: to a replica, a call, what is told, a ping.

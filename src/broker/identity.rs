@@ -91,7 +91,7 @@ pub(crate) struct Identity {
     pub(crate) next: Option<Next>,
 }
 
-/// What a node does when it starts next, as most others of its cluster are lost: see `node/recover.rs`.
+/// What a node does when it starts next, as most others of its cluster are lost: see `lifecycle/recover.rs`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Next {

@@ -1,25 +1,39 @@
 //! A node: what it keeps, whom it talks to, and the port that front ends call.
 //!
+//! The way of a message. A front end calls `session.rs`, which routes by the catalogue, and then:
+//!
 //! ```text
-//!   front end ──> session.rs ──> catalogue/ (where does it go?)
-//!                     │
-//!                     ▼
-//!                 gateway/outbox.rs ── one ordered way to each shard ──> shard/batcher.rs (on the leader)
-//!                                                                            │ entries
-//!   front end <── gateway/consumers.rs <── link/ <── shard/state.rs <── replication (on every mirror)
+//! client's node: gateway/                                     shard's leader: shard/
+//! publish --> publishing.rs --> outbox.rs ------ Submit ----> batcher.rs --> Raft: disks of a majority
+//!                                                                                |  commit
+//! confirm <-- waiter.rs <-- shard_client.rs <-- Outcomes ---- batcher.rs <-------+
+//! deliver <-- consumers.rs <-- consuming.rs <-- Deliver ----- action.rs <-- leader_state.rs (apply)
 //! ```
 //!
-//! | room | what is in it |
+//! Each arrow between the columns is `Peers::send` in `link/peers.rs`, and arrives in `node/dispatch.rs`. If both columns are
+//! one node, the message takes the same way, unencoded.
+//!
+//! Each room has one struct for its duty, which calls only those listed before it: docs/decisions/0061-the-broker-by-duty.md.
+//!
+//! | room | struct | field | duty |
+//! |---|---|---|---|
+//! | `local/` | `LocalNode` | `local` | this node's settings, identity, store and tasks |
+//! | `link/` | `Peers` | `peers` | messages and calls to any node; known leaders; the agreed time |
+//! | `metadata/` | `CatalogueClient` | `catalogue` | reads the catalogue and proposes changes; levels |
+//! | `gateway/` | `ShardClient` | `shards` | requests to any shard; confirms, consumers, backpressure |
+//! | `shard/` | `Replicas` | `replicas` | the replicas on this node, and the work of a leader |
+//! | `clients/` | `Sessions` | `sessions` | logins, open sessions, exclusive queues, readers of logs |
+//! | `archiving/` | `Backups` | `backups` | archive, backup, restore |
+//! | `lifecycle/` | `Lifecycle` | `lifecycle` | form, join, reconcile, transfer leadership, recover |
+//! | `admin/` | `Admin` | `admin` | topics, users, statistics |
+//! | `node/` | `Parts` | | [`Node`]: builds the duties, starts and stops them, dispatches messages |
+//!
+//! | beside the rooms | what is in it |
 //! |---|---|
-//! | `node/` | [`Node`]: its life, its parts, and what it does when something changes |
 //! | `session.rs` | a client's session |
 //! | `access.rs` | what a session's user may do |
 //! | `refusal.rs` | what the catalogue denied, in the words of the port |
-//! | `gateway/` | this node's clients' side of the shards |
-//! | `shard/` | this node's replicas |
-//! | `catalogue/` | this node's copy of the metadata, whose rules are in `ferrymq-catalogue` |
-//! | `archiving/` | what a node writes into its cluster's archive, and reads from another's |
-//! | `link/` | how nodes talk to each other |
+//! | `settings.rs`, `timeouts.rs` | how a node is set up; how long its requests wait |
 //! | `identity.rs` | who a node is |
 //! | `counters.rs` | what is counted as messages pass |
 //! | `data/` | its data directory: opened, looked at, and set aside where it is damaged |
@@ -29,37 +43,48 @@
 //! a client as confirmed was applied by its shard; a node never forms a cluster by itself.
 
 mod access;
+mod admin;
 mod archiving;
-mod catalogue;
+mod clients;
 mod counters;
 mod data;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod gateway;
 mod identity;
+mod lifecycle;
 mod link;
+mod local;
+mod metadata;
 mod node;
 mod refusal;
 mod session;
+mod settings;
 mod shard;
+mod timeouts;
 
+pub use admin::{
+    Binding, LedShard, MessageCounts, Objects, QueueFigures, QueueInTopic, QueueTotals, QueueView, ShardCounts,
+    Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared, UserPermission,
+    UserRefusal, UserView,
+};
 pub use archiving::{
     ArchiveFigures, ArchiveOpener, Archiving, BackupState, BackupView, LAG_BOUNDS as ARCHIVE_LAG_BOUNDS, RestoreTarget,
     SourceError, absent_shards,
 };
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
-use ferrymq_catalogue::rights;
+pub use ferrymq_catalogue::LATEST_LEVEL;
 pub use ferrymq_replication::Timing;
 use ferrymq_replication::majority;
 pub use identity::IdentityError;
+pub use lifecycle::{
+    ClusterView, FirstNode, FirstUser, FormError, Formation, NodeView, Phase, PlacementRefusal, Recovery,
+    RestorationView, RestoreOrder, SafeToStop, Scrubbing, ShardLoss, ShardView,
+};
 pub use link::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, resolve, without_lookup};
 #[cfg(feature = "simulation")]
 pub use node::ReplicaState;
-pub use node::{
-    Binding, ClusterView, FirstNode, FirstUser, FormError, Formation, LATEST_LEVEL, LedShard, MessageCounts, Node,
-    NodeView, Objects, Phase, PlacementRefusal, QueueFigures, QueueInTopic, QueueTotals, QueueView, Recovery,
-    RestorationView, RestoreOrder, SafeToStop, ScrubFigures, Scrubbing, Settings, ShardCounts, ShardLoss, ShardView,
-    StartError, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared,
-    UserPermission, UserRefusal, UserView,
-};
+pub use node::{Node, StartError};
 pub use session::Session;
+pub use settings::Settings;
+pub use shard::ScrubFigures;

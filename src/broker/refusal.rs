@@ -1,8 +1,7 @@
 //! What the catalogue denied, in the words of the port.
 
+use ferrymq_catalogue::Denied;
 use ferrymq_core::Refusal;
-
-use crate::catalogue::Denied;
 
 pub(crate) fn unavailable(reason: &str) -> Refusal {
     Refusal::Unavailable { reason: reason.to_owned() }

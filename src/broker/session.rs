@@ -15,6 +15,7 @@ use std::{
     },
 };
 
+use ferrymq_catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed, rights::Permission};
 use ferrymq_core::{
     BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeDeclaration, ExchangeName, Gotten,
     Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName, QueueState, Refusal,
@@ -23,20 +24,20 @@ use ferrymq_core::{
 use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use futures::FutureExt as _;
 use tokio::{
-    sync::{Semaphore, oneshot},
+    sync::Semaphore,
     time::{Instant, timeout_at},
 };
 
 use self::{exchanges::Promised, lists::Lists};
 use crate::{
     access::Access,
-    catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed, find_queues},
+    clients::{LogConsumers, NewLogConsumer, Pace, Sessions},
     counters::Count,
-    gateway::{LogConsumers, NewConsumer, NewLogConsumer, Publisher, Waiter},
+    gateway::{Deletion, NewConsumer, Only, Publisher},
     link::QueueCounts,
-    node::{Deletion, Inner, Only, PATIENCE, Pace, QueuePlace},
+    metadata::{QueueLocation, find_queues},
     refusal::unavailable,
-    rights::Permission,
+    timeouts::PATIENCE,
 };
 
 /// Bytes of messages that one session may have under way; one bigger message may be, alone.
@@ -46,7 +47,7 @@ const OVERHEAD: usize = 64;
 
 /// A client's session on one virtual host.
 pub struct Session {
-    node: Arc<Inner>,
+    node: Arc<Sessions>,
     number: u64,
     host: VirtualHostName,
     access: Access,
@@ -68,19 +69,19 @@ pub struct Session {
 
 impl Session {
     pub(crate) fn open(
-        node: Arc<Inner>,
+        node: Arc<Sessions>,
         identity: &Identity,
         host: VirtualHostName,
         events: EventSender,
     ) -> Result<Self, Refusal> {
         let access = Access::open(&node, identity, host.clone())?;
         let number = node.next_session();
-        node.add_session(number, &access, events.clone());
+        node.add(number, &access, events.clone());
         let (events, room) = (Arc::new(events), Semaphore::new(ROOM as usize));
         let publisher = Arc::new(Publisher { virtual_host: host.clone(), events: Arc::downgrade(&events), room });
         // Sessions that publish little do not all begin with the same partition.
         let turn = AtomicU32::new(number as u32);
-        let memory = node.memory().part_of(identity.address);
+        let memory = node.local.memory().part_of(identity.address);
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
         let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::new(identity.address));
         let session = Self {
@@ -108,12 +109,16 @@ impl Session {
     }
 
     fn owner(&self) -> Owner {
-        Owner { node: self.node.id(), run: self.node.run(), session: self.number }
+        Owner { node: self.node.local.id(), run: self.node.local.run(), session: self.number }
     }
 
     /// Does something with a queue that this session may use, also where another node has just declared it: this one may know
     /// none of that name, or an earlier one.
-    async fn with_queue<T, F>(&self, name: &QueueName, act: impl Fn(QueueRecord, QueuePlace) -> F) -> Result<T, Refusal>
+    async fn with_queue<T, F>(
+        &self,
+        name: &QueueName,
+        act: impl Fn(QueueRecord, QueueLocation) -> F,
+    ) -> Result<T, Refusal>
     where
         F: Future<Output = Result<T, Refusal>>,
     {
@@ -126,7 +131,7 @@ impl Session {
             if has_caught_up || !matches!(outcome, Err(Refusal::NotFound { .. } | Refusal::Locked { .. })) {
                 return outcome;
             }
-            self.node.catch_up().await?;
+            self.node.catalogue.catch_up().await?;
             has_caught_up = true;
         }
     }
@@ -134,14 +139,15 @@ impl Session {
     /// Refuses a queue that is not there, or is another session's.
     async fn may_use(&self, name: &QueueName) -> Result<(), Refusal> {
         // Bindings go by its name, and no shard is asked that would say that the one known here is gone.
-        self.node.catch_up().await?;
+        self.node.catalogue.catch_up().await?;
         self.known_queue(name).map(|_| ())
     }
 
     /// A queue that this session may use, as far as this node knows.
-    fn known_queue(&self, name: &QueueName) -> Result<(QueueRecord, QueuePlace), Refusal> {
-        let record = self.node.catalogue(|catalogue| catalogue.queue(self.host.as_str(), name.as_str()).cloned())?;
-        let place = record.as_ref().and_then(|record| QueuePlace::of(self.host.as_str(), name.as_str(), record));
+    fn known_queue(&self, name: &QueueName) -> Result<(QueueRecord, QueueLocation), Refusal> {
+        let record =
+            self.node.catalogue.read(|catalogue| catalogue.queue(self.host.as_str(), name.as_str()).cloned())?;
+        let place = record.as_ref().and_then(|record| QueueLocation::of(self.host.as_str(), name.as_str(), record));
         let (Some(record), Some(place)) = (record, place) else {
             return Err(Refusal::NotFound {
                 kind: Kind::Queue,
@@ -156,13 +162,13 @@ impl Session {
     }
 
     /// Waits until what this session put into a queue or gave back is there: a client that asks next is to see it.
-    async fn see_own(&self, queue: &QueuePlace) -> Result<(), Refusal> {
-        self.node.until_taken_effect(queue.shard).await
+    async fn read_your_writes(&self, queue: &QueueLocation) -> Result<(), Refusal> {
+        self.node.shards.until_taken_effect(queue.shard).await
     }
 
-    async fn state(&self, name: &QueueName, queue: &QueuePlace) -> Result<QueueState, Refusal> {
-        self.see_own(queue).await?;
-        let QueueCounts { ready, consumers, .. } = self.node.count_queue(queue).await?;
+    async fn state(&self, name: &QueueName, queue: &QueueLocation) -> Result<QueueState, Refusal> {
+        self.read_your_writes(queue).await?;
+        let QueueCounts { ready, consumers, .. } = self.node.shards.count_queue(queue).await?;
         Ok(QueueState { name: name.clone(), messages: ready, consumers })
     }
 
@@ -197,7 +203,7 @@ impl Session {
 
     /// What a queue keeps, where it is a log.
     fn log(&self, queue: QueueId) -> Result<Option<Retention>, Refusal> {
-        self.node.catalogue(|catalogue| catalogue.log(queue))
+        self.node.catalogue.read(|catalogue| catalogue.log(queue))
     }
 
     /// Refuses what a log does not do.
@@ -209,7 +215,7 @@ impl Session {
         Err(Refusal::NotSupported { reason })
     }
 
-    async fn read_log(&self, wanted: &Subscription, place: &QueuePlace) -> Result<ConsumerId, Refusal> {
+    async fn read_log(&self, wanted: &Subscription, place: &QueueLocation) -> Result<ConsumerId, Refusal> {
         let named = || format!("stream queue '{}' in vhost '{}'", wanted.queue, self.host);
         if wanted.no_ack {
             let reason = format!("automatic acknowledgement not supported by {}", named());
@@ -224,9 +230,9 @@ impl Session {
             return Err(Refusal::Precondition { reason });
         };
         // What this session has just put into it counts.
-        self.see_own(place).await?;
+        self.read_your_writes(place).await?;
         let from = self.node.find_in_log(place, wanted.position.unwrap_or(LogPosition::Next)).await?;
-        let consumer = ConsumerId(self.node.consumers().next_number());
+        let consumer = ConsumerId(self.node.shards.consumers().next_number());
         let (channel, filter, events) = (wanted.channel, wanted.filter.clone(), EventSender::clone(&self.events));
         let (shard, queue, memory) = (place.shard, place.id, self.memory.clone());
         let new = NewLogConsumer { consumer, shard, queue, from, filter, prefetch, channel, events, memory };
@@ -238,7 +244,7 @@ impl Session {
         &self,
         subscription: &Subscription,
         record: QueueRecord,
-        place: QueuePlace,
+        place: QueueLocation,
     ) -> Result<ConsumerId, Refusal> {
         if self.log(place.id)?.is_some() {
             return self.read_log(subscription, &place).await;
@@ -254,8 +260,8 @@ impl Session {
         // Only a leader can tell that a consumer is alone, or note that a queue is to go with its last one.
         let needs_leader = subscription.exclusive || record.auto_delete;
         // What this session gave back comes first, and not behind what others have published since.
-        let seen = self.node.unless_leaderless(&place, needs_leader, self.see_own(&place).boxed()).await?;
-        let attachment = self.node.consumers().add(NewConsumer {
+        let seen = self.node.unless_leaderless(&place, needs_leader, self.read_your_writes(&place).boxed()).await?;
+        let attachment = self.node.shards.consumers().add(NewConsumer {
             session: self.number,
             channel: subscription.channel,
             events: EventSender::clone(&self.events),
@@ -268,11 +274,11 @@ impl Session {
         });
         let consumer = attachment.consumer;
         let attaching =
-            self.node.unless_leaderless(&place, needs_leader, self.node.consume(&place, attachment).boxed());
+            self.node.unless_leaderless(&place, needs_leader, self.node.shards.consume(&place, attachment).boxed());
         let answer = if seen.is_some() { attaching.await } else { Ok(None) };
         let attached = match answer {
             // Once it has had a consumer, it goes with its last one.
-            Ok(Some(true)) if record.auto_delete => self.node.note_consumer(&place).await,
+            Ok(Some(true)) if record.auto_delete => self.node.shards.note_consumer(&place).await,
             Ok(Some(true)) => Ok(()),
             Ok(None) => {
                 self.node.attach_later(&place, consumer);
@@ -295,27 +301,29 @@ impl Session {
     /// Waits until it was decided whether a queue went with its last consumer: a client that declares it next gets another one
     /// then. Without a leader, it goes later.
     async fn until_decided(&self, queue: QueueId) {
-        let found = self.node.catalogue(|catalogue| {
+        let found = self.node.catalogue.read(|catalogue| {
             let (_, _, record) = catalogue.queue_by_id(queue)?;
             record.auto_delete.then_some((record.shard, record.exclusive.is_some()))
         });
         if let Ok(Some((shard, is_exclusive))) = found {
             // The leader does not answer before. Of an exclusive one it tells no client until it has gone, which takes seconds
             // where it has not seen the consumer leave: only who declares it again is to wait for that.
-            let _ = self.node.count(shard, vec![queue.get()], !is_exclusive).await;
+            let _ = self.node.shards.count(shard, vec![queue.get()], !is_exclusive).await;
         }
     }
 
-    async fn get_from(&self, name: &QueueName, place: QueuePlace) -> Result<Option<Gotten>, Refusal> {
+    async fn get_from(&self, name: &QueueName, place: QueueLocation) -> Result<Option<Gotten>, Refusal> {
         self.not_of_a_log(place.id, name, "basic.get")?;
-        self.see_own(&place).await?;
-        let Some((got, memory)) = self.node.get(&place, self.number, &self.memory).await? else { return Ok(None) };
+        self.read_your_writes(&place).await?;
+        let Some((got, memory)) = self.node.shards.get(&place, self.number, &self.memory).await? else {
+            return Ok(None);
+        };
         let message = decode_message(got.bytes.into()).map_err(|error| unavailable(&error.to_string()))?;
         let Unsettled { message: number, returns } = got.holding;
         let id = DeliveryId { shard: place.shard, queue: place.id, message: number, returns, reader: None };
         let memory = Some(Arc::new(memory));
         let delivery = Delivery { id, redelivered: returns > 0, message, memory };
-        self.node.counters().delivered(std::slice::from_ref(&delivery));
+        self.node.shards.counters().delivered(std::slice::from_ref(&delivery));
         Ok(Some(Gotten { delivery, remaining: got.remaining }))
     }
 
@@ -327,7 +335,7 @@ impl Session {
         }
         let heard = self.heard.load(Ordering::Acquire);
         if heard == 0 || self.learnt.load(Ordering::Acquire) != heard {
-            self.node.catch_up().await?;
+            self.node.catalogue.catch_up().await?;
             self.learnt.store(heard, Ordering::Release);
         }
         Ok(())
@@ -336,7 +344,7 @@ impl Session {
     /// The queues that a message goes to, as far as this node knows.
     async fn route(&self, message: &Message, partition: Option<u32>) -> Result<Vec<(QueueId, u32)>, Refusal> {
         let key = message.routing_key.as_str();
-        let (routed, users) = self.node.catalogue(|catalogue| {
+        let (routed, users) = self.node.catalogue.read(|catalogue| {
             let at = (self.host.as_str(), message.exchange.as_str(), key);
             (catalogue.route(at, partition, &self.turn), catalogue.users_version())
         })?;
@@ -369,7 +377,7 @@ impl Session {
     ) -> Result<Vec<(QueueId, u32)>, Refusal> {
         if has_waited {
             // A disk may have filled meanwhile.
-            self.node.until_not_blocked().await;
+            self.node.shards.until_not_blocked().await;
         }
         match self.route(message, partition).await {
             Ok(queues) if !queues.is_empty() => Ok(queues),
@@ -383,8 +391,8 @@ impl Session {
     }
 
     fn count_published(&self, message: &Message) {
-        self.node.counters().add(Count::Published, 1);
-        self.node.counters().add(Count::PublishedBytes, message.size() as u64);
+        self.node.shards.counters().add(Count::Published, 1);
+        self.node.shards.counters().add(Count::PublishedBytes, message.size() as u64);
     }
 }
 
@@ -394,7 +402,7 @@ impl SessionPort for Session {
     }
 
     fn agreed_time(&self) -> Option<u64> {
-        self.node.time()
+        self.node.peers.time()
     }
 
     async fn declare_exchange(&self, exchange: ExchangeDeclaration) -> Result<(), Refusal> {
@@ -405,8 +413,8 @@ impl SessionPort for Session {
         if name.is_default() {
             return Ok(());
         }
-        self.node.catch_up().await?;
-        if self.node.catalogue(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).is_some())? {
+        self.node.catalogue.catch_up().await?;
+        if self.node.catalogue.read(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).is_some())? {
             return Ok(());
         }
         let (name, virtual_host) = (name.to_string(), self.host.to_string());
@@ -419,9 +427,9 @@ impl SessionPort for Session {
         self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
         // In any case: an earlier deletion that this node hears of only later would be taken for this one.
-        self.node.catch_up().await?;
+        self.node.catalogue.catch_up().await?;
         // The command looks only at bindings, and must do the same at brokers of every version.
-        if if_unused && self.node.catalogue(|catalogue| catalogue.feeds_partitions(&virtual_host, &name))? {
+        if if_unused && self.node.catalogue.read(|catalogue| catalogue.feeds_partitions(&virtual_host, &name))? {
             return Err(Refusal::InUse { kind: Kind::Exchange, name, virtual_host });
         }
         self.change(Command::DeleteExchange { virtual_host, name, if_unused }).await.map(|_| ())
@@ -438,7 +446,7 @@ impl SessionPort for Session {
     async fn delete_queue(&self, name: &QueueName, if_unused: bool, if_empty: bool) -> Result<u64, Refusal> {
         self.may(Permission::Configure, name)?;
         // The one that is known here may be gone, and another one have its name.
-        self.node.catch_up().await?;
+        self.node.catalogue.catch_up().await?;
         let place = match self.known_queue(name) {
             Ok((_, place)) => place,
             Err(Refusal::NotFound { .. }) => return Ok(0),
@@ -448,7 +456,7 @@ impl SessionPort for Session {
             // Only their own sessions know of those who read a log: its leader would find it unused. An empty one loses nothing.
             self.not_of_a_log(place.id, name, "queue.delete with if-unused")?;
         }
-        self.see_own(&place).await?;
+        self.read_your_writes(&place).await?;
         let (name, virtual_host) = (name.to_string(), self.host.to_string());
         match self.node.delete_for(self.number, &place, Only { if_unused, if_empty }).await? {
             Deletion::Done { messages } => Ok(messages),
@@ -461,8 +469,8 @@ impl SessionPort for Session {
         self.may(Permission::Read, name)?;
         self.with_queue(name, |_, place| async move {
             self.not_of_a_log(place.id, name, "queue.purge")?;
-            self.see_own(&place).await?;
-            self.node.purge(&place).await
+            self.read_your_writes(&place).await?;
+            self.node.shards.purge(&place).await
         })
         .await
     }
@@ -494,7 +502,7 @@ impl SessionPort for Session {
     }
 
     fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
-        let users = self.node.catalogue(|catalogue| catalogue.users_version())?;
+        let users = self.node.catalogue.read(|catalogue| catalogue.users_version())?;
         self.access.to_publish(&self.node, users, exchange)
     }
 
@@ -503,17 +511,17 @@ impl SessionPort for Session {
         let permit = self.publisher.room.acquire_many(room).await;
         let permit = permit.map_err(|_| unavailable("the session is closing"))?;
         // Behind that: what had the room before may have filled a disk.
-        self.node.until_not_blocked().await;
+        self.node.shards.until_not_blocked().await;
         // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
         let (queues, _place) = self.lists.keep(|has_waited| self.queues_for(&message, partition, has_waited)).await?;
         self.count_published(&message);
         if queues.is_empty() {
-            self.node.counters().add(Count::Unroutable, 1);
+            self.node.shards.counters().add(Count::Unroutable, 1);
             return Ok(Published::Unroutable(message));
         }
         // A queue that goes while this waits says so, and what was for it is routed anew.
-        self.node.until_room(queues.iter().map(|(_, shard)| *shard)).await;
-        self.node.put_message((&message, partition), &queues, &self.publisher, (tag, room)).await;
+        self.node.shards.until_room(queues.iter().map(|(_, shard)| *shard)).await;
+        self.node.shards.put_message((&message, partition), &queues, &self.publisher, (tag, room)).await;
         permit.forget();
         Ok(Published::Routed)
     }
@@ -525,7 +533,7 @@ impl SessionPort for Session {
     }
 
     fn window(&self, consumer: ConsumerId) -> Option<Arc<Share>> {
-        self.node.consumers().window(consumer.0)
+        self.node.shards.consumers().window(consumer.0)
     }
 
     fn cancel(&self, consumer: ConsumerId) -> impl Future<Output = ()> + Send {
@@ -541,29 +549,29 @@ impl SessionPort for Session {
 
     fn limit(&self, consumer: ConsumerId, prefetch: Option<NonZeroU16>) {
         if !self.logs.limit(consumer, prefetch) {
-            self.node.limit(consumer.0, prefetch.map(Into::into));
+            self.node.shards.limit(consumer.0, prefetch.map(Into::into));
         }
     }
 
     fn pause(&self, consumer: ConsumerId) {
-        self.node.limit(consumer.0, Some(0));
+        self.node.shards.limit(consumer.0, Some(0));
     }
 
     fn taken(&self, consumer: ConsumerId, deliveries: u32) {
         if !self.logs.taken(consumer, deliveries) {
-            self.node.grant(consumer.0, deliveries);
+            self.node.shards.grant(consumer.0, deliveries);
         }
     }
 
     async fn get(&self, name: &QueueName) -> Result<Option<Gotten>, Refusal> {
         // First: a right may be taken away meanwhile.
-        self.pace.until_next_get(|| self.node.spares_disks()).await;
+        self.pace.until_next_get(|| self.node.shards.spares_disks()).await;
         self.may(Permission::Read, name)?;
         self.with_queue(name, |_, place| self.get_from(name, place)).await
     }
 
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement) {
-        self.node.counters().add(settlement.into(), deliveries.len() as u64);
+        self.node.shards.counters().add(settlement.into(), deliveries.len() as u64);
         let origin = |delivery: &DeliveryId| (delivery.shard, delivery.queue, delivery.reader);
         for run in deliveries.chunk_by(|one, next| origin(one) == origin(next)) {
             let Some((shard, queue, reader)) = run.first().map(origin) else { continue };
@@ -572,21 +580,15 @@ impl SessionPort for Session {
                 continue;
             }
             self.pace.note(settlement);
-            self.node.settle(self.number, (shard, queue), run, settlement);
+            self.node.shards.settle(self.number, (shard, queue), run, settlement);
         }
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.node.sessions().remove(&self.number);
-        self.node.close_session(self.owner());
+        self.node.all().remove(&self.number);
+        self.node.close(self.owner());
         tracing::debug!(user = &**self.access.user(), session = self.number, "a session ended");
     }
-}
-
-/// Waits for what is told when a request took effect.
-pub(crate) fn done() -> (Waiter, oneshot::Receiver<()>) {
-    let (tell, told) = oneshot::channel();
-    (Waiter::Done(tell), told)
 }

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use ferrymq_archive::{Archive, Base, ClusterRecord, Destination, Entry, LogPart, Place};
+use ferrymq_catalogue::{Command, NodeRecord};
 use tempfile::TempDir;
 
-use crate::catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord};
+use crate::metadata::{CATALOGUE_GROUP, CatalogueMachine};
 
 /// The folder `shop/orders/1` in this directory.
 pub(super) fn archive_in(directory: &TempDir) -> Archive {

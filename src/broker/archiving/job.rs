@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{Archiver, ArchivingError};
-use crate::catalogue::CATALOGUE_GROUP;
+use crate::metadata::CATALOGUE_GROUP;
 
 /// Jobs that are remembered.
 const MOST_JOBS: usize = 4096;

@@ -10,6 +10,7 @@
 //!
 //! | file | what is in it |
 //! |---|---|
+//! | `backups.rs` | [`Backups`]: what archiving, backups and restores share |
 //! | `archiver.rs` | [`Archiver`]: the next part of each group's log, and bases where it needs them |
 //! | `place.rs` | how far a group's log is archived, and what waits behind that |
 //! | `backlog.rs` | since when that waits |
@@ -34,14 +35,23 @@
 //! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
 //! | `source/others.rs` | what is told of other folders of that name: an earlier one may have more, a later one is passed over |
 //! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
+//! | `continuous.rs` | what this node archives |
+//! | `coordinator.rs` | backups of the cluster |
+//! | `pruning.rs` | how what no backup needs goes from the archive, also after a failure or a stop |
+//! | `restore.rs` | a shard of a new cluster, made of what an archive has |
+//! | `retention.rs` | what stays on the disk because it is not archived yet, and its bound |
+//! | `search.rs` | the search in an archive for what a new cluster begins with |
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.
 
 mod archiver;
 mod astray;
 mod backlog;
+mod backups;
 mod base;
 mod contact;
+mod continuous;
+mod coordinator;
 mod cut;
 mod figures;
 #[cfg(test)]
@@ -52,8 +62,12 @@ pub(crate) mod noted;
 mod place;
 mod prune;
 mod prunes;
+mod pruning;
 mod reading;
 mod replay;
+mod restore;
+mod retention;
+mod search;
 mod source;
 mod source_error;
 
@@ -65,12 +79,14 @@ use tokio::{sync::Mutex, time::timeout};
 
 pub(crate) use archiver::Archiver;
 pub(crate) use astray::Astray;
+pub(crate) use backups::Backups;
 pub(crate) use base::{digest, is_passing};
 pub use figures::{ArchiveFigures, BackupState, BackupView, LAG_BOUNDS};
 pub(crate) use job::{BackupStep, Jobs, ShardBackup};
 pub(crate) use prune::prune;
 pub(crate) use reading::{read_patiently, read_to_restore};
 pub(crate) use replay::{Replay, ReplayError};
+pub(crate) use restore::is_only_overdue;
 pub(crate) use source::{Found, base_before, find_in};
 pub use source::{RestoreTarget, absent_shards};
 pub use source_error::SourceError;

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart};
+use ferrymq_catalogue::{ShardSource, Upto};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
 
 use super::{place::PART_BYTES, read_to_restore, reading::unless_lost};
-use crate::catalogue::{ShardSource, Upto};
 
 /// Parts that are read ahead.
 const AHEAD: usize = 4;

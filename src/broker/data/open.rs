@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{
     identity::{Identity, IdentityFile},
-    node::{Settings, StartError},
+    node::StartError,
+    settings::Settings,
 };
 
 /// How long a start waits for another process to let go of the data: one that was deleted by force, or whose node was out

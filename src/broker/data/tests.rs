@@ -19,7 +19,8 @@ use super::{
 use crate::{
     archiving::noted,
     identity::{Identity, IdentityFile, Membership},
-    node::{Settings, StartError, fixture},
+    node::{StartError, fixture},
+    settings::Settings,
 };
 
 const DIRECTORY: &str = "/data";

@@ -12,7 +12,7 @@ const LARGE: usize = 1 << 20;
 ///
 /// The last one goes by itself where it may be larger than its window: it can be put off for want of memory, and the others must
 /// not keep it then. No earlier one is so large, as nothing is handed out behind one that fills the window.
-pub(super) fn apart<T>(messages: &mut [(T, Bytes)]) {
+pub(crate) fn apart<T>(messages: &mut [(T, Bytes)]) {
     let may_be_put_off = messages.last().is_some_and(|(_, bytes)| bytes.len() as u64 > LEAST_BYTES);
     let at = messages.len() - usize::from(may_be_put_off);
     let (others, last) = messages.split_at_mut(at);

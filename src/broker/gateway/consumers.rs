@@ -31,7 +31,7 @@ const WINDOW: Window = Window { deliveries: 1024, bytes: 1 << 20 };
 pub(super) const LEAST_BYTES: u64 = 16 << 10;
 /// Bytes that a delivery takes beside its message, about: while it waits for room on its channel, or as frames with the tag of its
 /// consumer. That is thirty times what an empty message has.
-pub(super) const DELIVERY_BYTES: u64 = 512;
+pub(crate) const DELIVERY_BYTES: u64 = 512;
 /// A consumer has one of so many parts of the memory that others have left for windows. So the first ones have large windows,
 /// and all together never more than there is, but for the least.
 const PARTS: u64 = 16;
@@ -278,7 +278,7 @@ impl Consumers {
     }
 
     /// Whether consumers are to get nothing more.
-    pub(super) fn is_stopped(&self) -> bool {
+    pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopped.load(Ordering::Relaxed)
     }
 

@@ -252,6 +252,12 @@ pub(crate) fn refuse(waiters: Vec<Waiter>, consumers: &Consumers) {
     complete(waiters, Confirmation::Rejected, consumers);
 }
 
+/// Waits for what is told when a request took effect.
+pub(crate) fn done() -> (Waiter, oneshot::Receiver<()>) {
+    let (tell, told) = oneshot::channel();
+    (Waiter::Done(tell), told)
+}
+
 #[cfg(test)]
 mod tests {
     use ferrymq_core::{ExchangeName, Properties, RoutingKey, events};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     archiving::{BackupStep, ShardBackup},
-    node::{Deletion, Only},
+    gateway::{Deletion, Only},
 };
 
 /// Bytes that an earlier version may leave out at the end.

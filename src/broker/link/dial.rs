@@ -98,7 +98,7 @@ impl Peer {
         for (number, slot) in lanes.iter().enumerate() {
             let hello = Hello { wanted: node, lane: number as u8 + 1, ..hello.clone() };
             let (network, receiver) = (network.clone(), receiver.clone());
-            tasks.spawn(task::bound(keep_up(network, node, address.clone(), hello, slot.clone(), receiver)));
+            tasks.spawn(task::bound(keep_connected(network, node, address.clone(), hello, slot.clone(), receiver)));
         }
         Self { node, address, lanes, _tasks: tasks }
     }
@@ -232,7 +232,7 @@ impl Peer {
     }
 }
 
-async fn keep_up<R: Receive>(
+async fn keep_connected<R: Receive>(
     network: Arc<dyn Network>,
     node: NodeId,
     address: String,

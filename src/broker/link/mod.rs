@@ -5,6 +5,7 @@
 //!
 //! | file | what is in it |
 //! |---|---|
+//! | `peers.rs` | [`Peers`]: the one way to send to a node or to call it |
 //! | `frame.rs` | frames, and the hello that begins a connection |
 //! | `connection.rs` | an open connection: frames out and in, pings |
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
@@ -14,16 +15,23 @@
 //! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
+//! | `clock.rs` | what time it is, as the nodes agree |
+//! | `leaders.rs` | what nodes have reported: the shards that they lead, their alarms, and the epochs of their resyncs |
+//! | `reach.rs` | with which nodes this one is linked both ways |
 
 mod call;
+mod clock;
 mod connection;
 mod deadline;
 mod dial;
 mod frame;
+mod leaders;
 mod listen;
 mod names;
 mod network;
+mod peers;
 mod pings;
+mod reach;
 
 use std::{
     collections::HashMap,
@@ -43,6 +51,7 @@ pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
 pub use names::resolve;
 pub use network::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
+pub(crate) use peers::{ANOTHER_TOKEN, ANOTHER_VOLUME, Peers};
 
 /// What a node does with what comes in. Implemented once, by the node.
 pub(crate) trait Receive: Send + Sync + 'static {

@@ -14,6 +14,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_catalogue::{Command, NodeRecord, Owner, UserRecord};
 use ferrymq_core::{
     ConsumerId, EventReceiver, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events,
 };
@@ -28,14 +29,16 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Inner, QueuePlace, Scrubbing, Settings, currency::Currency, inner::OpenCatalogue};
+use super::Parts;
 use crate::{
-    catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, Owner, UserRecord},
     data,
     gateway::NewConsumer,
     identity::Membership,
+    lifecycle::Scrubbing,
     link::{Hello, Peer, Receive, listen},
+    metadata::{CATALOGUE_GROUP, CatalogueMachine, Currency, OpenCatalogue, QueueLocation},
     session::Session,
+    settings::Settings,
     shard::ShardState,
 };
 
@@ -62,22 +65,22 @@ pub(crate) fn settings(disk: &SimulatedDisk) -> Settings {
 }
 
 /// A node that nothing keeps up.
-pub(super) async fn node() -> Arc<Inner> {
+pub(crate) async fn node() -> Arc<Parts> {
     node_with(settings(&SimulatedDisk::new(1))).await
 }
 
 /// The same, with these settings.
-pub(super) async fn node_with(settings: Settings) -> Arc<Inner> {
+pub(crate) async fn node_with(settings: Settings) -> Arc<Parts> {
     let opened = data::open_when_free(&settings).await.unwrap();
-    Inner::new(settings, opened, DiskReader::start("log-reader").unwrap())
+    Parts::new(settings, opened, DiskReader::start("log-reader").unwrap())
 }
 
 /// Gives a node a catalogue that nobody leads.
-pub(super) async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachine>> {
+pub(crate) async fn catalogue_of(node: &Arc<Parts>) -> Arc<Group<CatalogueMachine>> {
     let (machine, applied) = CatalogueMachine::new();
     let machine = Arc::new(std::sync::Mutex::new(machine));
-    let (store, timing) = (node.store.clone(), node.settings.timing);
-    let group = Group::open(CATALOGUE_GROUP, 1, store, node.backstage(), machine, timing).await.unwrap();
+    let (store, timing) = (node.local.store.clone(), node.local.settings.timing);
+    let group = Group::open(CATALOGUE_GROUP, 1, store, node.peers.clone(), machine, timing).await.unwrap();
     let open = OpenCatalogue {
         group: group.clone(),
         applied,
@@ -87,13 +90,13 @@ pub(super) async fn catalogue_of(node: &Arc<Inner>) -> Arc<Group<CatalogueMachin
         currency: Currency::default(),
         since: Instant::now(),
     };
-    assert!(node.catalogue.set(open).is_ok());
+    assert!(node.catalogue.replica.set(open).is_ok());
     group
 }
 
 /// Forms a cluster of a node alone in the catalogue that it has, and declares a queue there.
-pub(super) fn form_with_queue(node: &Inner, exclusive: Option<Owner>) -> QueuePlace {
-    let group = &node.catalogue.get().unwrap().group;
+pub(crate) fn form_with_queue(node: &Parts, exclusive: Option<Owner>) -> QueueLocation {
+    let group = &node.catalogue.replica.get().unwrap().group;
     let nodes = vec![NodeRecord::at(0)];
     let form = Command::Form { cluster_id: "test".into(), default_mirrors: 1, nodes, users: Vec::new() };
     group.machine().catalogue.apply(form);
@@ -105,26 +108,26 @@ pub(super) fn form_with_queue(node: &Inner, exclusive: Option<Owner>) -> QueuePl
         exclusive,
         mirrors: None,
     });
-    node.catalogue(|catalogue| QueuePlace::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap()
+    node.catalogue.read(|catalogue| QueueLocation::of("/", "q", catalogue.queue("/", "q")?)).unwrap().unwrap()
 }
 
 /// Puts a user into the catalogue that a node has, and opens a session of it.
-pub(super) fn session_at(node: &Arc<Inner>) -> Session {
+pub(crate) fn session_at(node: &Arc<Parts>) -> Session {
     session_with_events(node).0
 }
 
 /// The same, and what it is told.
-pub(super) fn session_with_events(node: &Arc<Inner>) -> (Session, EventReceiver) {
+pub(crate) fn session_with_events(node: &Arc<Parts>) -> (Session, EventReceiver) {
     let user = UserRecord { password_hash: String::new(), loopback_only: false };
-    node.catalogue.get().unwrap().group.machine().catalogue.records.users.insert("app".into(), user);
+    node.catalogue.replica.get().unwrap().group.machine().catalogue.records.users.insert("app".into(), user);
     let identity = Identity { user: "app".into(), number: None, address: Ipv4Addr::LOCALHOST.into() };
     let (events, told) = events();
-    (Session::open(node.clone(), &identity, VirtualHostName::root(), events).unwrap(), told)
+    (Session::open(node.sessions.clone(), &identity, VirtualHostName::root(), events).unwrap(), told)
 }
 
 /// Gives a node's first session a consumer of a queue, which no leader has heard of.
-pub(super) fn consumer_of(node: &Inner, queue: &QueuePlace, channel: u16) -> ConsumerId {
-    let attachment = node.consumers().add(NewConsumer {
+pub(crate) fn consumer_of(node: &Parts, queue: &QueueLocation, channel: u16) -> ConsumerId {
+    let attachment = node.shards.consumers().add(NewConsumer {
         session: 1,
         channel,
         events: events().0,
@@ -133,33 +136,33 @@ pub(super) fn consumer_of(node: &Inner, queue: &QueuePlace, channel: u16) -> Con
         prefetch: None,
         priority: 0,
         exclusive: false,
-        memory: node.memory().clone(),
+        memory: node.local.memory().clone(),
     });
     ConsumerId(attachment.consumer)
 }
 
 /// A node, a queue that its catalogue has, and the term in which it leads the shard of that. The shard is not noted to have
 /// begun: what is put into it stays in the outbox.
-pub(super) async fn leader() -> (Arc<Inner>, QueuePlace, u64) {
+pub(crate) async fn leader() -> (Arc<Parts>, QueueLocation, u64) {
     leader_with(settings(&SimulatedDisk::new(1))).await
 }
 
 /// The same, with these settings.
-pub(super) async fn leader_with(settings: Settings) -> (Arc<Inner>, QueuePlace, u64) {
+pub(crate) async fn leader_with(settings: Settings) -> (Arc<Parts>, QueueLocation, u64) {
     let node = node_with(settings).await;
-    node.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+    node.local.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
     catalogue_of(&node).await;
     let queue = form_with_queue(&node, None);
-    let mut changes = node.leaders.changes();
-    node.open_replica(queue.shard, Some(BTreeSet::from([1]))).await.unwrap();
+    let mut changes = node.peers.leaders.changes();
+    node.lifecycle.open_replica(queue.shard, Some(BTreeSet::from([1]))).await.unwrap();
     timeout(Duration::from_secs(30), changes.changed()).await.unwrap().unwrap();
-    let term = node.replica(queue.shard).unwrap().serves().unwrap();
+    let term = node.replicas.get(queue.shard).unwrap().serves().unwrap();
     (node, queue, term)
 }
 
 /// Has a node lead the catalogue that it has, alone.
-pub(super) async fn lead_catalogue(node: &Inner) -> Arc<Group<CatalogueMachine>> {
-    let group = node.catalogue.get().unwrap().group.clone();
+pub(crate) async fn lead_catalogue(node: &Parts) -> Arc<Group<CatalogueMachine>> {
+    let group = node.catalogue.replica.get().unwrap().group.clone();
     group.initialize(BTreeSet::from([1])).await.unwrap();
     let mut leadership = group.leadership();
     assert!(leadership.wait_for(|now| now.leading).await.is_ok());
@@ -222,20 +225,20 @@ impl Receive for Lanes {
 }
 
 /// Gives a node such lanes to node 2; gives the task that answers there.
-pub(super) async fn open_lanes(node: &Arc<Inner>, opens: fn(&Hello) -> bool) -> JoinHandle<()> {
+pub(crate) async fn open_lanes(node: &Arc<Parts>, opens: fn(&Hello) -> bool) -> JoinHandle<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let listening = tokio::spawn(listen(Box::new(listener), Arc::new(Lanes(opens))));
     // Node 3 is not there: another one answers at its place.
     let wanted = HashMap::from([(2, address.clone()), (3, address)]);
-    let network = &node.settings.network;
-    node.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), node));
-    until(|| !node.links.peer(2).unwrap().is_silent()).await;
+    let network = &node.local.settings.network;
+    node.peers.links.set(&wanted, |id, address| Peer::dial(network, id, address.to_owned(), Hello::default(), node));
+    until(|| !node.peers.links.peer(2).unwrap().is_silent()).await;
     listening
 }
 
 /// Lets other tasks go on until something is so.
-pub(super) async fn until(is_so: impl Fn() -> bool) {
+pub(crate) async fn until(is_so: impl Fn() -> bool) {
     let waiting = async {
         while !is_so() {
             tokio::task::yield_now().await;
@@ -245,26 +248,26 @@ pub(super) async fn until(is_so: impl Fn() -> bool) {
 }
 
 /// Runs a test with only one thread for work that blocks.
-pub(super) fn with_one_thread(test: impl Future<Output = ()>) {
+pub(crate) fn with_one_thread(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
     runtime.unwrap().block_on(test);
 }
 
 /// Keeps that thread busy until what this gives is dropped: as a read of the disk that takes long.
-pub(super) fn keep_thread_busy() -> mpsc::Sender<()> {
+pub(crate) fn keep_thread_busy() -> mpsc::Sender<()> {
     let (busy, freed) = mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || freed.recv());
     busy
 }
 
 /// Runs a step of upkeep again and again, whose task waits for a catalogue that nobody leads. Pauses the clock.
-pub(super) async fn assert_no_tasks_gather(node: &Inner, step: impl Fn()) {
+pub(crate) async fn assert_no_tasks_gather(node: &Parts, step: impl Fn()) {
     tokio::time::pause();
     let mut running = Vec::new();
     for _ in 0..10 {
         step();
         tokio::time::sleep(Duration::from_millis(250)).await;
-        let mut tasks = node.tasks.lock().unwrap();
+        let mut tasks = node.local.tasks.lock().unwrap();
         while tasks.try_join_next().is_some() {}
         running.push(tasks.len());
     }
@@ -272,18 +275,18 @@ pub(super) async fn assert_no_tasks_gather(node: &Inner, step: impl Fn()) {
 }
 
 /// Lets something go on until it has put commands into a shard, and gives it up then.
-pub(super) async fn until_put(node: &Inner, shard: u32, asked: impl Future) {
+pub(crate) async fn until_put(node: &Parts, shard: u32, asked: impl Future) {
     let mut asked = Box::pin(asked);
     let put = poll_fn(|context| {
         assert!(asked.as_mut().poll(context).is_pending());
-        if node.outbox(shard).is_idle() { Poll::Pending } else { Poll::Ready(()) }
+        if node.shards.outbox(shard).is_idle() { Poll::Pending } else { Poll::Ready(()) }
     });
     timeout(Duration::from_secs(30), put).await.unwrap();
 }
 
 /// Takes a node's first request to a shard out of its outbox; gives what that makes of an empty shard in a term.
-pub(super) fn first_request(node: &Inner, shard: u32) -> impl Fn(u64) -> ShardMachine {
-    let (commands, _) = node.outbox(shard).took_effect(node, node.run(), 1).unwrap();
+pub(crate) fn first_request(node: &Parts, shard: u32) -> impl Fn(u64) -> ShardMachine {
+    let (commands, _) = node.shards.outbox(shard).took_effect(&*node.shards, node.local.run(), 1).unwrap();
     let mut entry = BytesMut::new();
     encode_request(&Request { node: 1, session: 1, sequence: 1, commands }, &mut entry);
     move |term| {
@@ -294,7 +297,7 @@ pub(super) fn first_request(node: &Inner, shard: u32) -> impl Fn(u64) -> ShardMa
 }
 
 /// A small message for the queue `q`, by the default exchange.
-pub(super) fn message() -> Message {
+pub(crate) fn message() -> Message {
     Message {
         exchange: ExchangeName::default_exchange(),
         routing_key: RoutingKey::new("q").unwrap(),

@@ -9,9 +9,9 @@ impl Broker for Node {
     type Session = Session;
 
     async fn authenticate(&self, login: Login) -> Result<Identity, LoginRefused> {
-        let checked = self.inner().check_password(login).await;
+        let checked = self.parts().sessions.check_password(login).await;
         if checked.is_err() {
-            self.inner().counters().add(Count::LoginsRefused, 1);
+            self.parts().shards.counters().add(Count::LoginsRefused, 1);
         }
         checked
     }
@@ -23,11 +23,11 @@ impl Broker for Node {
         events: EventSender,
     ) -> Result<Session, Refusal> {
         let name = virtual_host.as_str();
-        if self.inner().catalogue(|catalogue| catalogue.is_restoring())? {
+        if self.parts().catalogue.read(|catalogue| catalogue.is_restoring())? {
             return Err(unavailable("the cluster is being restored; try again when it is ready"));
         }
-        self.inner().know_users().await?;
-        let there = self.inner().catalogue(|catalogue| catalogue.records.virtual_hosts.contains_key(name))?;
+        self.parts().catalogue.know_users().await?;
+        let there = self.parts().catalogue.read(|catalogue| catalogue.records.virtual_hosts.contains_key(name))?;
         if !there {
             return Err(Refusal::NotFound {
                 kind: Kind::VirtualHost,
@@ -35,7 +35,7 @@ impl Broker for Node {
                 virtual_host: name.to_owned(),
             });
         }
-        Session::open(self.inner().clone(), identity, virtual_host, events)
+        Session::open(self.parts().sessions.clone(), identity, virtual_host, events)
     }
 }
 
@@ -47,9 +47,9 @@ mod tests {
     use ferrymq_replication::task::time_of_day;
     use tokio::time::{Instant, timeout};
 
-    use crate::node::{
-        PATIENCE,
-        fixture::{catalogue_of, consumer_of, form_with_queue, node, session_at},
+    use crate::{
+        node::fixture::{catalogue_of, consumer_of, form_with_queue, node, session_at},
+        timeouts::PATIENCE,
     };
 
     #[tokio::test]
@@ -59,10 +59,10 @@ mod tests {
         catalogue_of(&node).await;
         form_with_queue(&node, None);
         let session = session_at(&node);
-        node.link_to(BTreeMap::from([(2, 1), (3, 2)]));
+        node.peers.link_to(BTreeMap::from([(2, 1), (3, 2)]));
         let theirs = time_of_day() - 2 * HOUR;
         for other in [2, 3] {
-            node.clocks.learn(other, theirs);
+            node.peers.clocks.learn(other, theirs);
         }
         let agreed = session.agreed_time();
         assert!(agreed.is_some_and(|time| time.abs_diff(theirs) < HOUR), "{agreed:?}, and they told {theirs}");

@@ -8,59 +8,23 @@ use std::{
 };
 
 use ferrymq_core::{Memory, Refusal};
-use ferrymq_journal::{Disk, DiskWait, Options};
-use ferrymq_replication::{Damage, DiskReader, OpenError, Timing};
+use ferrymq_journal::DiskWait;
+use ferrymq_replication::{Damage, DiskReader, OpenError};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::{
-    ClusterView, FormError, Formation, Inner, Objects, Phase, PlacementRefusal, Recovery, RestorationView, SafeToStop,
-    Scrubbing, ShardLoss, Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal,
-    UserView,
-};
+use super::Parts;
 use crate::{
-    archiving::{ArchiveFigures, ArchiveOpener, Archiving, BackupView},
+    admin::{Objects, Statistics, Topic, TopicList, TopicPage, TopicRefusal, TopicView, User, UserRefusal, UserView},
+    archiving::{ArchiveFigures, BackupView},
     data::{self, SetAsideError},
     identity::IdentityError,
-    link::{Listener, Network, listen},
+    lifecycle::{
+        ClusterView, FormError, Formation, Phase, PlacementRefusal, Recovery, RestorationView, SafeToStop, ShardLoss,
+    },
+    link::{Listener, listen},
+    settings::Settings,
 };
-
-/// How a node is set up.
-#[derive(Clone)]
-pub struct Settings {
-    /// Its place in the StatefulSet.
-    pub ordinal: u32,
-    /// Its zone, where that is known here; else it is where its cluster was told that it is.
-    pub zone: Option<String>,
-    /// The version that runs.
-    pub version: String,
-    /// The highest level that it supports: [`LATEST_LEVEL`](crate::LATEST_LEVEL), but for a test.
-    pub level: u32,
-    /// Where it keeps its data; made where it is missing.
-    pub directory: PathBuf,
-    /// The disk that it is on.
-    pub disk: Arc<dyn Disk>,
-    /// How the journal is set up.
-    pub journal: Options,
-    /// How it reaches other nodes.
-    pub network: Arc<dyn Network>,
-    /// Link address of the node with an ordinal, `{ordinal}` in its place.
-    pub peer_address: String,
-    /// What all nodes of the cluster know, and nobody else.
-    pub token: String,
-    /// Bytes of memory that the node's process takes now.
-    pub memory_used: Arc<dyn Fn() -> u64 + Send + Sync>,
-    /// Bytes of memory beyond which publishers wait.
-    pub memory_high_water: u64,
-    /// How quickly a lost leader is noticed.
-    pub timing: Timing,
-    /// When it looks for damage in what nobody reads.
-    pub scrubbing: Scrubbing,
-    /// Where it archives what it leads; nowhere where there is none.
-    pub archiving: Option<Archiving>,
-    /// The archive that its cluster is made of, where it is to be.
-    pub restore_from: Option<ArchiveOpener>,
-}
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -144,7 +108,7 @@ impl StartError {
 
 /// A node. Cheap to clone; the same one.
 #[derive(Clone)]
-pub struct Node(pub(super) Arc<Inner>);
+pub struct Node(pub(super) Arc<Parts>);
 
 impl Node {
     /// Starts a node, which listens for links of other nodes on `links`.
@@ -167,74 +131,76 @@ impl Node {
     async fn open_and_listen(settings: Settings, links: Box<dyn Listener>) -> Result<Self, StartError> {
         let opened = data::open_when_free(&settings).await?;
         let reader = DiskReader::start("log-reader").map_err(StartError::Reader)?;
-        let inner = Inner::new(settings, opened, reader);
-        inner.consumers().begin(inner.run());
-        tracing::info!(node = inner.id(), uuid = inner.identity().uuid, run = inner.run(), "starts");
-        inner.spawn(listen(links, inner.clone()));
+        let parts = Parts::new(settings, opened, reader);
+        parts.shards.consumers().begin(parts.local.run());
+        tracing::info!(node = parts.local.id(), uuid = parts.local.identity().uuid, run = parts.local.run(), "starts");
+        parts.local.spawn(listen(links, parts.clone()));
         // It runs on, and says which cluster it is of: the operator keeps a volume of another one by that.
-        if let Some(why) = inner.misplaced() {
+        if let Some(why) = parts.lifecycle.misplaced() {
             tracing::error!(why, "its catalogue is not opened");
-            return Ok(Self(inner));
+            return Ok(Self(parts));
         }
-        inner.spawn(inner.clone().bring_put_off());
-        inner.spawn(inner.clone().find_left_behind());
-        if inner.identity().membership.is_some() {
+        parts.local.spawn(parts.sessions.clone().bring_put_off());
+        parts.local.spawn(parts.sessions.clone().find_left_behind());
+        if parts.local.identity().membership.is_some() {
             // Whoever adopts it by a link may be at it as well.
-            let _one_at_a_time = inner.joining.lock().await;
-            inner.open_catalogue().await.map_err(|error| match inner.store.failure().borrow().clone() {
-                Some(reason) => StartError::Failed { reason },
-                None => StartError::Catalogue(error),
+            let _one_at_a_time = parts.local.joining.lock().await;
+            parts.lifecycle.open_catalogue().await.map_err(|error| {
+                match parts.local.store.failure().borrow().clone() {
+                    Some(reason) => StartError::Failed { reason },
+                    None => StartError::Catalogue(error),
+                }
             })?;
         } else {
-            inner.spawn(inner.clone().join());
+            parts.local.spawn(parts.lifecycle.clone().join());
         }
-        if let Some(archiver) = inner.archiver.clone() {
-            inner.spawn(inner.clone().archive_logs(archiver.clone()));
-            inner.spawn(inner.clone().bound_what_waits(archiver));
+        if let Some(archiver) = parts.backups.archiver.clone() {
+            parts.local.spawn(parts.backups.clone().archive_logs(archiver.clone()));
+            parts.local.spawn(parts.backups.clone().bound_what_waits(archiver));
         }
-        Ok(Self(inner))
+        Ok(Self(parts))
     }
 
-    pub(super) fn inner(&self) -> &Arc<Inner> {
+    pub(super) fn parts(&self) -> &Arc<Parts> {
         &self.0
     }
 
     /// What ended this node's disk, once something has: the process must end then.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
-        self.0.store.failure()
+        self.0.local.store.failure()
     }
 
     /// What its journal waits for from the disk just now. Where that never ends, the process must.
     #[must_use]
     pub fn disk_wait(&self) -> Option<DiskWait> {
-        self.0.store.disk_wait()
+        self.0.local.store.disk_wait()
     }
 
     /// The budget for what its clients have under way.
     #[must_use]
     pub fn memory(&self) -> Memory {
-        self.0.memory().clone()
+        self.0.local.memory().clone()
     }
 
     /// Its identity.
     #[must_use]
     pub fn uuid(&self) -> String {
-        self.0.identity().uuid
+        self.0.local.identity().uuid
     }
 
     /// Its cluster, and its number there.
     #[must_use]
     pub fn membership(&self) -> Option<(String, u64)> {
-        self.0.identity().membership.map(|membership| (membership.formed_as().to_owned(), membership.node))
+        self.0.local.identity().membership.map(|membership| (membership.formed_as().to_owned(), membership.node))
     }
 
     /// Whether its cluster was ever formed, as far as it knows by itself: not where it was only given its place there. None
     /// where it does not know, as what it has of the catalogue is not known to be committed yet.
     #[must_use]
     pub fn was_formed(&self) -> Option<bool> {
-        let formed = matches!(self.0.catalogue(|catalogue| catalogue.is_formed()), Ok(true));
-        let is_pristine = || self.0.catalogue.get().is_some_and(|open| open.group.is_pristine());
+        let formed = matches!(self.0.catalogue.read(|catalogue| catalogue.is_formed()), Ok(true));
+        let is_pristine = || self.0.catalogue.replica.get().is_some_and(|open| open.group.is_pristine());
         if formed { Some(true) } else { is_pristine().then_some(false) }
     }
 
@@ -242,45 +208,45 @@ impl Node {
     /// follow it: no other one can have formed the cluster then, and none has lost its data.
     #[must_use]
     pub fn begun_by(&self) -> Option<u32> {
-        self.0.begun_by()
+        self.0.lifecycle.begun_by()
     }
 
     /// The directory, in its data directory, in which it has last set its data aside; none once it is filled anew.
     #[must_use]
     pub fn set_aside(&self) -> Option<String> {
-        let damage = self.0.damage.lock().unwrap_or_else(PoisonError::into_inner);
+        let damage = self.0.local.damage.lock().unwrap_or_else(PoisonError::into_inner);
         damage.as_ref().and_then(|damage| damage.sets.last().cloned())
     }
 
     /// The shard in which its scrubbing stands at something that is damaged or unreadable.
     #[must_use]
     pub fn faulty_shard(&self) -> Option<u32> {
-        self.0.scrub_figures().shard
+        self.0.replicas.scrub_figures().shard
     }
 
     /// Where it is in its life, and why, as a sentence.
     #[must_use]
     pub fn phase(&self) -> (Phase, String) {
-        self.0.phase()
+        self.0.lifecycle.phase()
     }
 
     /// Whether it serves clients.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.0.phase().0 == Phase::Serving
+        self.0.lifecycle.phase().0 == Phase::Serving
     }
 
     /// The node in figures. Takes some milliseconds where it leads many queues: call it where blocking is allowed.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
-        self.0.statistics()
+        self.0.admin.statistics()
     }
 
     /// The shards that it leads, and at most so many of their queues whose names begin with a prefix, one by one. Call it
     /// where blocking is allowed.
     #[must_use]
     pub fn objects(&self, prefix: &str, most: usize) -> Objects {
-        self.0.objects(prefix, most)
+        self.0.admin.objects(prefix, most)
     }
 
     /// Forms a cluster. Sent again, it goes on where it was.
@@ -289,7 +255,7 @@ impl Node {
     ///
     /// [`FormError`].
     pub async fn form(&self, formation: Formation) -> Result<(), FormError> {
-        self.0.form(formation).await
+        self.0.lifecycle.form(formation).await
     }
 
     /// What the cluster looks like from here.
@@ -298,22 +264,22 @@ impl Node {
     ///
     /// A sentence: it is not formed, or this node's copy of the catalogue is not there yet.
     pub async fn cluster(&self) -> Result<ClusterView, String> {
-        self.0.cluster_view().await
+        self.0.lifecycle.cluster_view().await
     }
 
     /// Whether every shard of this node keeps its majority, in sync, without it.
     pub async fn safe_to_stop(&self) -> SafeToStop {
-        self.0.safe_to_stop().await
+        self.0.lifecycle.safe_to_stop().await
     }
 
     /// Empties a node, so that it can be removed; or lets it have its share again. What it holds goes to others, one shard
-    /// after the other: how far that is shows in [`NodeView::replicas`](super::NodeView::replicas).
+    /// after the other: how far that is shows in [`NodeView::replicas`](crate::NodeView::replicas).
     ///
     /// # Errors
     ///
     /// [`PlacementRefusal`]: the others could not hold what it has.
     pub async fn drain(&self, ordinal: u32, draining: bool) -> Result<(), PlacementRefusal> {
-        self.0.drain(ordinal, draining).await
+        self.0.lifecycle.drain(ordinal, draining).await
     }
 
     /// Notes in which zone a node is. Shards that are in fewer zones by that than they could be are moved, one after the other.
@@ -322,7 +288,7 @@ impl Node {
     ///
     /// [`PlacementRefusal`]: there is no such node, or it cannot be noted now.
     pub async fn set_zone(&self, ordinal: u32, zone: String) -> Result<(), PlacementRefusal> {
-        self.0.set_zone(ordinal, zone).await
+        self.0.lifecycle.set_zone(ordinal, zone).await
     }
 
     /// Takes a node out of the cluster, for good, that was emptied; success where it is not there.
@@ -331,7 +297,7 @@ impl Node {
     ///
     /// [`PlacementRefusal`]: it was not told to be emptied, or still holds something.
     pub async fn remove_node(&self, ordinal: u32) -> Result<(), PlacementRefusal> {
-        self.0.remove_node(ordinal).await
+        self.0.lifecycle.remove_node(ordinal).await
     }
 
     /// Gives up a shard of which no majority can come back: its queues go on with what is left. Returns what may be missing; a dry
@@ -347,7 +313,7 @@ impl Node {
         dry_run: bool,
         expected: Option<&str>,
     ) -> Result<ShardLoss, PlacementRefusal> {
-        self.0.give_up_shard(shard, dry_run, expected).await
+        self.0.lifecycle.give_up_shard(shard, dry_run, expected).await
     }
 
     /// Has a cluster of which most nodes lost their data at one time go on with what this one has, and others that are left. Gives
@@ -358,7 +324,7 @@ impl Node {
     ///
     /// [`PlacementRefusal`]: enough nodes are there to go on by themselves, or another one has more.
     pub async fn recover(&self, dry_run: bool) -> Result<Recovery, PlacementRefusal> {
-        self.0.recover(dry_run).await
+        self.0.lifecycle.recover(dry_run).await
     }
 
     /// An entry of the catalogue that no change lies behind which was answered before this call. A declaration that names it as
@@ -368,8 +334,8 @@ impl Node {
     ///
     /// [`Refusal::Unavailable`]: this node does not reach a majority.
     pub async fn catalogue_entry(&self) -> Result<u64, Refusal> {
-        self.0.catch_up().await?;
-        Ok(self.0.seen_of_catalogue())
+        self.0.catalogue.catch_up().await?;
+        Ok(self.0.catalogue.applied_index())
     }
 
     /// Declares a topic. For `seen`, see [`Node::catalogue_entry`].
@@ -392,7 +358,7 @@ impl Node {
         moving: &[String],
         seen: Option<u64>,
     ) -> Result<TopicView, TopicRefusal> {
-        self.0.declare_topic_as(topic, moving, seen).await
+        self.0.admin.declare_topic_as(topic, moving, seen).await
     }
 
     /// All topics.
@@ -401,7 +367,7 @@ impl Node {
     ///
     /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, and what it knows may be old.
     pub async fn topics(&self) -> Result<TopicList, TopicRefusal> {
-        self.0.topic_list(TopicPage::default()).await
+        self.0.admin.topic_list(TopicPage::default()).await
     }
 
     /// A part of the topics, as soon as all of them are of another version than this one; after five seconds at most.
@@ -410,7 +376,7 @@ impl Node {
     ///
     /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, and what it knows may be old.
     pub async fn topics_after(&self, version: &str, page: TopicPage) -> Result<TopicList, TopicRefusal> {
-        self.0.topic_list_after(version, page).await
+        self.0.admin.topic_list_after(version, page).await
     }
 
     /// Removes a topic of this owner, and all of its messages; or, where `delete` is false, gives it up.
@@ -429,7 +395,7 @@ impl Node {
         only_if_empty: bool,
         queues: Option<&[String]>,
     ) -> Result<(), TopicRefusal> {
-        self.0.remove_topic_of(virtual_host, name, owner_uid, delete, only_if_empty, queues).await
+        self.0.admin.remove_topic_of(virtual_host, name, owner_uid, delete, only_if_empty, queues).await
     }
 
     /// Declares a user, and gives it as it is then. For `seen`, see [`Node::catalogue_entry`].
@@ -438,7 +404,7 @@ impl Node {
     ///
     /// [`UserRefusal`].
     pub async fn declare_user(&self, user: User, seen: Option<u64>) -> Result<UserView, UserRefusal> {
-        self.0.declare_user_as(user, seen).await
+        self.0.admin.declare_user_as(user, seen).await
     }
 
     /// All users.
@@ -461,7 +427,7 @@ impl Node {
         after: Option<&str>,
         limit: Option<NonZeroUsize>,
     ) -> Result<(Vec<UserView>, bool), UserRefusal> {
-        self.0.user_views(after, limit).await
+        self.0.admin.user_views(after, limit).await
     }
 
     /// Removes a user of this owner, and lets its clients go; or, where `delete` is false, gives it up. No error where the
@@ -471,7 +437,7 @@ impl Node {
     ///
     /// [`UserRefusal::Unavailable`].
     pub async fn remove_user(&self, name: &str, owner_uid: &str, delete: bool) -> Result<(), UserRefusal> {
-        self.0.remove_user_of(name, owner_uid, delete).await
+        self.0.admin.remove_user_of(name, owner_uid, delete).await
     }
 
     /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. Gives
@@ -487,7 +453,7 @@ impl Node {
         loopback_only: bool,
         seen: Option<u64>,
     ) -> Result<String, UserRefusal> {
-        self.0.put_user(name, password, loopback_only, seen).await
+        self.0.admin.put_user(name, password, loopback_only, seen).await
     }
 
     /// Makes a backup of the whole cluster, and gives how far it is; the same one where it is asked for again. One that broke
@@ -497,13 +463,13 @@ impl Node {
     ///
     /// A sentence: this node archives nothing, the cluster is being restored, or the archive cannot be read.
     pub async fn back_up(&self, name: &str, made_for: Option<String>) -> Result<BackupView, String> {
-        self.0.back_up(name, made_for).await
+        self.0.backups.back_up(name, made_for).await
     }
 
     /// How far the cluster is with what it begins with, where that is what another one had.
     #[must_use]
     pub fn restoration(&self) -> Option<RestorationView> {
-        self.0.catalogue(RestorationView::of).ok().flatten()
+        self.0.catalogue.read(RestorationView::of).ok().flatten()
     }
 
     /// Removes a backup, and what no other needs; success where it is not there. Where it is said what it was made for, one
@@ -513,12 +479,20 @@ impl Node {
     ///
     /// A sentence: this node archives nothing, or the archive refused.
     pub async fn remove_backup(&self, name: &str, made_for: Option<&str>) -> Result<(), String> {
-        self.0.remove_backup(name, made_for).await
+        self.0.backups.remove_backup(name, made_for).await
     }
 
     /// How it is with what this node archives; none where it archives nothing.
     #[must_use]
     pub fn archive_figures(&self) -> Option<ArchiveFigures> {
-        self.0.archiver.as_ref().map(|archiver| archiver.figures())
+        self.0.backups.archiver.as_ref().map(|archiver| archiver.figures())
+    }
+
+    /// Raises [`Archiving::most_held_bytes`](crate::Archiving::most_held_bytes) to so many, as where the disk has grown. It is
+    /// never lowered: one odd answer of a disk would give the archive a gap.
+    pub fn allow_held_bytes(&self, bytes: u64) {
+        if let Some(archiver) = &self.0.backups.archiver {
+            archiver.allow_held(bytes);
+        }
     }
 }

@@ -9,7 +9,8 @@ use std::{
 use ferrymq_core::Event;
 use tokio::time::{interval, timeout};
 
-use super::{Inner, Node, willingness::Willingness};
+use super::Node;
+use crate::local::Willingness;
 
 /// How long handing over may take.
 const HAND_OVER: Duration = Duration::from_secs(20);
@@ -33,13 +34,13 @@ impl Node {
 
     /// The same as a step of a stop, all of whose hand-overs have one deadline.
     pub async fn hand_over_to_stop(&self) {
-        self.hand_over_within(time_to_hand_over(&self.inner().willingness)).await;
+        self.hand_over_within(time_to_hand_over(&self.parts().local.willingness)).await;
     }
 
     async fn hand_over_within(&self, time: Duration) -> bool {
-        self.inner().willingness.note_stop();
-        self.inner().tell_all_leads();
-        let is_done = is_given_away(time, || self.inner().give_leadership_away()).await;
+        self.parts().local.willingness.note_stop();
+        self.parts().replicas.tell_all_leads();
+        let is_done = is_given_away(time, || self.parts().lifecycle.transfer_leadership()).await;
         if !is_done {
             tracing::warn!("not all that this broker leads was handed over in time");
         }
@@ -49,23 +50,23 @@ impl Node {
     /// Has its data stay locked until the process has ended, for one that does not start it again. A stop does not wait for ever
     /// for a snapshot that is being written, and an end by a failure not at all: the next process must not open the data meanwhile.
     pub fn keep_data_locked(&self) {
-        self.inner().store.keep_locked();
+        self.parts().local.store.keep_locked();
     }
 
     /// Lets nothing more be delivered to clients of this node, so that they can settle what they hold.
     pub fn stop_deliveries(&self) {
-        self.inner().stop_deliveries();
+        self.parts().shards.stop_deliveries();
     }
 
     /// Hands over, lets its clients go, and stops. Its data is on disk when this returns.
     pub async fn stop(&self) {
-        let inner = self.inner();
+        let parts = self.parts();
         self.hand_over_to_stop().await;
         // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
-        let took_effect = timeout(LAST_REQUESTS, inner.until_all_took_effect());
+        let took_effect = timeout(LAST_REQUESTS, parts.shards.until_all_took_effect());
         // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
         // declared just before.
-        let deleted = timeout(LAST_REQUESTS, inner.delete_left(inner.left_queues(&BTreeSet::new())));
+        let deleted = timeout(LAST_REQUESTS, parts.sessions.delete_left(parts.sessions.left_queues(&BTreeSet::new())));
         let (took_effect, deleted) = tokio::join!(took_effect, deleted);
         if deleted.is_err() {
             tracing::warn!("not all exclusive queues of clients that have left were deleted in time; they go later");
@@ -73,32 +74,23 @@ impl Node {
         if took_effect.is_err() {
             tracing::warn!("not all that clients did took effect in time; what they acknowledged last may come again");
         }
-        inner.stopping.store(true, Ordering::Relaxed);
-        inner.tell_sessions(|| Event::Closing("broker is shutting down".into()));
+        parts.local.stopping.store(true, Ordering::Relaxed);
+        parts.sessions.notify_sessions(|| Event::Closing("broker is shutting down".into()));
         let groups = async {
-            for (_, replica) in inner.all_replicas() {
+            for (_, replica) in parts.replicas.all() {
                 replica.stop().await;
             }
-            if let Some(open) = inner.catalogue.get() {
+            if let Some(open) = parts.catalogue.replica.get() {
                 open.group.stop().await;
             }
         };
         if timeout(STOP, groups).await.is_err() {
             tracing::warn!("not all replicas stopped in time; what was confirmed is on disk all the same");
         }
-        inner.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
-        inner.distant_reads.stop();
-        inner.links.close();
-        inner.store.close();
-    }
-}
-
-impl Inner {
-    /// Waits until all that this node has put into shards has taken effect.
-    async fn until_all_took_effect(&self) {
-        while !self.all_outboxes().iter().all(|outbox| outbox.is_idle()) {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        parts.local.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
+        parts.sessions.remote_reads.stop();
+        parts.peers.links.close();
+        parts.local.store.close();
     }
 }
 

@@ -1,12 +1,10 @@
 //! How a session changes the catalogue, and spares a disk that is short of space: docs/decisions/0056-changes-on-a-full-disk.md.
 
+use ferrymq_catalogue::{Answer, Command, Declared};
 use ferrymq_core::{QueueName, Refusal, Share, Work};
 
 use super::Session;
-use crate::{
-    catalogue::{Answer, Command, Declared},
-    refusal::refusal_of,
-};
+use crate::refusal::refusal_of;
 
 impl Session {
     /// Sets memory aside for what is declared until the catalogue has it. That cannot refuse it by itself: it does the same on
@@ -21,20 +19,22 @@ impl Session {
         let room = || {
             let mut share = memory.share(Work::Reading);
             let left = if share.try_take(declared.bytes()) { memory.most().saturating_sub(memory.taken()) } else { 0 };
-            self.node.catalogue(|catalogue| catalogue.has_room_for(self.host.as_str(), declared, left).then_some(share))
+            self.node
+                .catalogue
+                .read(|catalogue| catalogue.has_room_for(self.host.as_str(), declared, left).then_some(share))
         };
         if let Some(share) = room()? {
             return Ok(share);
         }
         // It may have been made at another node just now, or others removed.
-        self.node.catch_up().await?;
+        self.node.catalogue.catch_up().await?;
         let reason = format!("no memory for more {advice}, or give the brokers more memory");
         room()?.ok_or(Refusal::Precondition { reason })
     }
 
     /// Changes the catalogue for the client; what that denies is refused.
     pub(super) async fn change(&self, command: Command) -> Result<Answer, Refusal> {
-        let spared = if self.node.spares_disks() { self.spare_disks(&command).await? } else { None };
+        let spared = if self.node.shards.spares_disks() { self.spare_disks(&command).await? } else { None };
         let answer = match spared {
             Some(answer) => answer,
             None => {
@@ -43,7 +43,7 @@ impl Session {
                     Some(declared) => Some(self.room_for(declared).await?),
                     None => None,
                 };
-                self.node.change_for_client(command).await?
+                self.node.catalogue.propose_for_client(command).await?
             }
         };
         match answer {
@@ -54,8 +54,8 @@ impl Session {
 
     /// Answers a command that would change nothing; else waits until it may be written.
     async fn spare_disks(&self, command: &Command) -> Result<Option<Answer>, Refusal> {
-        let unchanged = || self.node.catalogue(|catalogue| catalogue.answer_if_unchanged(command));
-        self.node.catch_up().await?;
+        let unchanged = || self.node.catalogue.read(|catalogue| catalogue.answer_if_unchanged(command));
+        self.node.catalogue.catch_up().await?;
         let answer = unchanged()?;
         // No more can be removed than there is, and than is added.
         if answer.is_some() || added_by(command).is_none() {
@@ -63,7 +63,7 @@ impl Session {
         }
         self.node.until_next_addition(&self.pace).await;
         // That may have taken long: another client may have made the same, or have a queue of this name for itself by now.
-        self.node.catch_up().await?;
+        self.node.catalogue.catch_up().await?;
         if let Command::Bind { binding, .. } = command {
             self.known_queue(&QueueName::new(binding.queue.clone())?)?;
         }

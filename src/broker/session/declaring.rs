@@ -2,18 +2,14 @@
 
 use std::time::Duration;
 
+use ferrymq_catalogue::{Answer, Command, Retention, rights::Permission};
 use ferrymq_core::{Kind, QueueDeclaration, QueueName, QueueState, Refusal};
 use ferrymq_queue::QueueId;
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::Session;
-use crate::{
-    catalogue::{Answer, Command, Retention},
-    node::{PATIENCE, QueuePlace, Way},
-    refusal::unavailable,
-    rights::Permission,
-};
+use crate::{clients::Way, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE};
 
 /// While it is not known whether the owner of an exclusive queue has left, that is asked this often.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
@@ -84,7 +80,7 @@ impl Session {
         let no_sense = || unavailable("the catalogue gave an answer that makes no sense");
         let Answer::Queue { id, shard, made } = self.change(command).await? else { return Err(no_sense()) };
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
-        let place = QueuePlace { virtual_host, name: name.to_string(), shard, id };
+        let place = QueueLocation { virtual_host, name: name.to_string(), shard, id };
         // Also where it was there: a command whose answer was lost is sent again, and finds what it has made.
         if queue.exclusive {
             self.node.own(self.number, id, name.as_str(), queue.auto_delete);
@@ -92,7 +88,7 @@ impl Session {
         if !made {
             return self.declared_again(queue, &place).await;
         }
-        self.node.create_in_shard(shard, &[id]).await?;
+        self.node.shards.create_in_shard(shard, &[id]).await?;
         Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 })
     }
 
@@ -118,7 +114,7 @@ impl Session {
         }
         if current.is_none() && name.as_str().starts_with("amq.") {
             // Also one that this node has not heard of may be declared again.
-            self.node.catch_up().await?;
+            self.node.catalogue.catch_up().await?;
             if matches!(self.known_queue(name), Err(Refusal::NotFound { .. })) {
                 let reason = format!("queue name '{name}' contains reserved prefix 'amq.*'");
                 return Err(Refusal::Forbidden { reason });
@@ -131,14 +127,14 @@ impl Session {
     /// have changed it, and libraries that recover declare what they did at first.
     fn is_partition(&self, queue: &QueueDeclaration) -> Result<bool, Refusal> {
         let (host, name) = (self.host.as_str(), queue.name.as_str());
-        self.node.catalogue(|catalogue| queue.log.is_some() && catalogue.keeps_as_its_topic(host, name))
+        self.node.catalogue.read(|catalogue| queue.log.is_some() && catalogue.keeps_as_its_topic(host, name))
     }
 
     /// The queue that is there, for who declares it: what is published to it next does not go with a consumer that is lost.
-    async fn declared_again(&self, queue: &QueueDeclaration, place: &QueuePlace) -> Result<QueueState, Refusal> {
+    async fn declared_again(&self, queue: &QueueDeclaration, place: &QueueLocation) -> Result<QueueState, Refusal> {
         // The consumers of an exclusive one are those of this session.
         if queue.auto_delete && !queue.exclusive {
-            self.node.renew(place).await?;
+            self.node.shards.renew(place).await?;
         }
         // Whether one stays that goes with its last consumer, only its leader knows.
         let counted = self.node.unless_leaderless(place, queue.auto_delete, self.state(&queue.name, place).boxed());

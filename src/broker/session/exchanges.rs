@@ -10,13 +10,10 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use ferrymq_catalogue::{BindingRecord, Catalogue, Command, ExchangeRecord, Owner, rights::Permission};
 use ferrymq_core::{ExchangeDeclaration, ExchangeName, Kind, Refusal};
 
 use super::Session;
-use crate::{
-    catalogue::{BindingRecord, Catalogue, Command, ExchangeRecord, Owner},
-    rights::Permission,
-};
 
 /// Exchanges that a session remembers; beyond that, it forgets the oldest.
 const REMEMBERED: usize = 64;
@@ -61,7 +58,7 @@ impl Session {
         self.have_exchange(&exchange.name, record).await?;
         let (host, name, own) = (self.host.as_str(), exchange.name.as_str(), self.owner());
         self.promised.forget(name);
-        if record.auto_delete && self.node.catalogue(|catalogue| goes_with_others(catalogue, host, name, own))? {
+        if record.auto_delete && self.node.catalogue.read(|catalogue| goes_with_others(catalogue, host, name, own))? {
             self.promised.remember(name, record);
         }
         Ok(())
@@ -70,14 +67,15 @@ impl Session {
     /// Makes an exchange, unless it is there as wanted.
     async fn have_exchange(&self, name: &ExchangeName, wanted: ExchangeRecord) -> Result<(), Refusal> {
         self.access.to_exchange(&self.node, Permission::Configure, name)?;
-        let known = || self.node.catalogue(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).copied());
+        let known =
+            || self.node.catalogue.read(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).copied());
         let current = known()?;
         if current.is_none() {
             self.may_change_exchange(name)?;
         }
         if current == Some(wanted) {
             // It may have been deleted at another node just now.
-            self.node.catch_up().await?;
+            self.node.catalogue.catch_up().await?;
             if known()? == Some(wanted) {
                 return Ok(());
             }

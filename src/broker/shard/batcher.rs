@@ -14,13 +14,13 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use ferrymq_queue::{Outcome, Request, decode_outcomes, encode_request};
 use ferrymq_replication::{Group, NodeId, ProposeError, task};
-use futures::future::BoxFuture;
 use tokio::{
     sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
 
 use super::ShardState;
+use crate::link::Notice;
 
 /// Bytes of an entry at which the next one begins.
 const ENTRY_BYTES: usize = 2 << 20;
@@ -53,17 +53,6 @@ struct State {
     known: HashSet<Asked>,
 }
 
-/// Where outcomes go: node and run, and sequence and outcome of each of its requests.
-pub(crate) trait Answers: Send + Sync + 'static {
-    fn answer(&self, shard: u32, to: NodeRun, outcomes: Vec<(u64, Outcome)>);
-
-    /// Waits until the catalogue has that a shard has begun.
-    fn until_begun(&self, shard: u32) -> BoxFuture<'_, ()>;
-
-    /// What a shard that has begun must have applied before it takes any other request.
-    fn first_request(&self, shard: u32) -> Option<Request>;
-}
-
 impl Batcher {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -86,11 +75,14 @@ impl Batcher {
         }
     }
 
-    /// Proposes what arrives, until this is dropped.
-    pub(crate) async fn run(self: Arc<Self>, group: Arc<Group<ShardState>>, answers: Arc<dyn Answers>) {
-        // Until then it may be begun again under its number, and would want requests that their nodes have let go of.
-        answers.until_begun(group.id()).await;
-        let mut first = answers.first_request(group.id());
+    /// Proposes what arrives, until this is dropped, and calls `notify` with the outcomes for each node. The shard applies `first`
+    /// before any other request.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        group: Arc<Group<ShardState>>,
+        mut first: Option<Request>,
+        notify: impl Fn(NodeId, Notice) + Clone + Send + 'static,
+    ) {
         let under_way = Arc::new(Semaphore::new(ENTRIES_UNDER_WAY));
         loop {
             self.arrived.notified().await;
@@ -116,7 +108,7 @@ impl Batcher {
                     self.ended(&requests);
                     continue;
                 };
-                let (this, answers, shard) = (self.clone(), answers.clone(), group.id());
+                let (this, notify, shard) = (self.clone(), notify.clone(), group.id());
                 let group = Arc::downgrade(&group);
                 task::spawn(async move {
                     let mut applied = pending.applied().await;
@@ -127,7 +119,7 @@ impl Batcher {
                     this.ended(&requests);
                     drop(permit);
                     if let Ok((_, reply)) = applied {
-                        answer(reply, requests, shard, &*answers);
+                        send_outcomes(reply, requests, shard, notify);
                     }
                 });
             }
@@ -186,7 +178,7 @@ fn asked(request: &Request) -> Asked {
     ((request.node, request.session), request.sequence)
 }
 
-fn answer(reply: Bytes, requests: Vec<Asked>, shard: u32, answers: &dyn Answers) {
+fn send_outcomes(reply: Bytes, requests: Vec<Asked>, shard: u32, notify: impl Fn(NodeId, Notice)) {
     let Ok(outcomes) = decode_outcomes(reply) else { return };
     let mut by_node: Vec<(NodeRun, Vec<(u64, Outcome)>)> = Vec::new();
     for ((node, sequence), outcome) in requests.into_iter().zip(outcomes) {
@@ -195,8 +187,8 @@ fn answer(reply: Bytes, requests: Vec<Asked>, shard: u32, answers: &dyn Answers)
             None => by_node.push((node, vec![(sequence, outcome)])),
         }
     }
-    for (node, outcomes) in by_node {
-        answers.answer(shard, node, outcomes);
+    for ((node, run), outcomes) in by_node {
+        Notice::of_outcomes(shard, run, outcomes).into_iter().for_each(|notice| notify(node, notice));
     }
 }
 
@@ -204,7 +196,6 @@ fn answer(reply: Bytes, requests: Vec<Asked>, shard: u32, answers: &dyn Answers)
 mod tests {
     use std::{collections::BTreeSet, sync::atomic::Ordering};
 
-    use ferrymq_queue::{ConsumerKey, QueueId};
     use ferrymq_replication::Timing;
     use ferrymq_testkit::SimulatedDisk;
     use tokio::{sync::mpsc, task::yield_now};
@@ -213,42 +204,12 @@ mod tests {
     use crate::{
         data,
         node::fixture::{self, Way},
-        shard::{Handed, Outlet},
     };
-
-    struct NoConsumers;
-
-    impl Outlet for NoConsumers {
-        fn deliver(&self, _: u32, _: u64, _: ConsumerKey, _: QueueId, _: Handed) {}
-
-        fn read(&self, _: u32, _: u64, _: Vec<u64>) {}
-
-        fn gone(&self, _: ConsumerKey) {}
-
-        fn deserted(&self, _: u32, _: u64, _: QueueId) {}
-    }
-
-    /// A node that sends nothing again.
-    struct Answered(mpsc::UnboundedSender<(u64, Outcome)>);
-
-    impl Answers for Answered {
-        fn answer(&self, _: u32, _: NodeRun, outcomes: Vec<(u64, Outcome)>) {
-            outcomes.into_iter().for_each(|outcome| self.0.send(outcome).unwrap());
-        }
-
-        fn until_begun(&self, _: u32) -> BoxFuture<'_, ()> {
-            Box::pin(async {})
-        }
-
-        fn first_request(&self, _: u32) -> Option<Request> {
-            None
-        }
-    }
 
     async fn replica(node: NodeId, way: Arc<Way>, timing: Timing) -> Arc<Group<ShardState>> {
         let settings = fixture::settings(&SimulatedDisk::new(node));
         let store = Arc::new(data::open_when_free(&settings).await.unwrap().store);
-        let machine = Arc::new(Mutex::new(ShardState::new(1, Arc::new(NoConsumers), None)));
+        let machine = Arc::new(Mutex::new(ShardState::new(1, Box::new(drop), None)));
         Group::open(1, node, store, way, machine, timing).await.unwrap()
     }
 
@@ -263,7 +224,13 @@ mod tests {
             assert!(leader.leadership().wait_for(|now| now.leading).await.is_ok());
             leader.reconfigure(&BTreeSet::from([1, 2]), &BTreeSet::new()).await.unwrap();
             let (batcher, (answers, mut answered)) = (Arc::new(Batcher::default()), mpsc::unbounded_channel());
-            let _running = tokio::spawn(batcher.clone().run(leader.clone(), Arc::new(Answered(answers))));
+            // A node that sends nothing again.
+            let notify = move |_, notice| {
+                if let Notice::Outcomes { outcomes, .. } = notice {
+                    outcomes.into_iter().for_each(|outcome| answers.send(outcome).unwrap());
+                }
+            };
+            let _running = tokio::spawn(batcher.clone().run(leader.clone(), None, notify));
 
             way.is_cut.store(true, Ordering::Relaxed);
             while leader.committed_now().await.is_ok() {
@@ -283,7 +250,7 @@ mod tests {
             push(2);
             way.is_cut.store(false, Ordering::Relaxed);
             for sequence in 1..=2 {
-                assert_eq!(answered.recv().await, Some((sequence, Outcome::Applied)));
+                assert_eq!(answered.recv().await, Some((sequence, None)), "no other request is wanted first");
             }
 
             let not_led = propose_while_leading(&Arc::downgrade(&mirror), Bytes::new()).await;

@@ -13,7 +13,8 @@ use ferrymq_queue::{
 use ferrymq_replication::NodeId;
 
 use super::{
-    Handed, Outlet,
+    Handed,
+    action::{Act, Action},
     doubt::Doubt,
     entry_cache::{EntryCache, detached},
     missed::{Holders, Missed},
@@ -107,13 +108,13 @@ impl LeaderState {
     }
 
     /// A queue that is to go with its last consumer has none.
-    pub(super) fn desert(&mut self, shard: u32, queue: QueueId, outlet: &dyn Outlet) {
+    pub(super) fn desert(&mut self, shard: u32, queue: QueueId, act: &Act) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
-            return outlet.deserted(shard, self.term, queue);
+            return act(Action::DeleteUnused { shard, term: self.term, queue });
         }
         self.close(queue);
-        outlet.deserted(shard, self.term, queue);
+        act(Action::DeleteUnused { shard, term: self.term, queue });
     }
 
     /// Whether a node that has not told this leader who consumes there, or is out of reach, may yet turn out to consume a queue.
@@ -128,18 +129,18 @@ impl LeaderState {
 
     /// A consumer has left a queue, which goes if that was its last. That stays open until all nodes that may have another one
     /// have told who consumes there, or count as having nobody.
-    pub(super) fn leave(&mut self, shard: u32, queue: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
+    pub(super) fn leave(&mut self, shard: u32, queue: QueueId, machine: &ShardMachine, act: &Act) {
         if self.may_have_untold_consumer(queue) {
             self.left.insert(queue);
         } else if self.is_to_go(queue, machine) {
-            self.desert(shard, queue, outlet);
+            self.desert(shard, queue, act);
         }
     }
 
     /// Looks which of the queues that a consumer has left go with it by now.
-    pub(super) fn desert_left(&mut self, shard: u32, machine: &ShardMachine, outlet: &dyn Outlet) {
+    pub(super) fn desert_left(&mut self, shard: u32, machine: &ShardMachine, act: &Act) {
         for queue in std::mem::take(&mut self.left) {
-            self.leave(shard, queue, machine, outlet);
+            self.leave(shard, queue, machine, act);
         }
     }
 
@@ -182,7 +183,7 @@ impl LeaderState {
     }
 
     /// Follows what happened; gives the queues in which something may be handed out by it.
-    pub(super) fn follow(&mut self, effects: &[Effect], machine: &ShardMachine, outlet: &dyn Outlet) -> Vec<QueueId> {
+    pub(super) fn follow(&mut self, effects: &[Effect], machine: &ShardMachine, act: &Act) -> Vec<QueueId> {
         let mut touched: Vec<QueueId> = Vec::new();
         for effect in effects {
             let queue = match *effect {
@@ -218,7 +219,7 @@ impl LeaderState {
                 Effect::Deleted { queue } => {
                     self.unread.remove(queue);
                     for key in self.dispatchers.remove(&queue).iter().flat_map(Dispatcher::keys) {
-                        outlet.gone(key);
+                        act(Action::Cancel { to: key });
                     }
                     continue;
                 }
@@ -288,7 +289,7 @@ impl LeaderState {
     }
 
     /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
-    pub(super) fn dispatch(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, outlet: &dyn Outlet) {
+    pub(super) fn dispatch(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, act: &Act) {
         self.unread.remove(id);
         if !self.awaited.is_empty() || self.is_paused {
             return;
@@ -313,14 +314,14 @@ impl LeaderState {
             );
             dispatcher.pass_over(message);
         }
-        self.deliver(shard, id, out, outlet);
+        self.deliver(shard, id, out, act);
         if let Some((message, entry)) = unread {
             self.unread.insert(id, entry);
-            self.read_for(shard, id, queue, message, outlet);
+            self.read_for(shard, id, queue, message, act);
         }
     }
 
-    fn deliver(&self, shard: u32, id: QueueId, out: Vec<Dispatched>, outlet: &dyn Outlet) {
+    fn deliver(&self, shard: u32, id: QueueId, out: Vec<Dispatched>, act: &Act) {
         let mut by_consumer: BTreeMap<ConsumerKey, Handed> = BTreeMap::new();
         for Dispatched { to, holding, message } in out {
             by_consumer.entry(to).or_default().push((holding, message));
@@ -328,45 +329,40 @@ impl LeaderState {
         for (to, messages) in by_consumer {
             let numbers = || messages.iter().map(|(holding, _)| holding.message).collect::<Vec<_>>();
             tracing::trace!(shard, queue = id.get(), term = self.term, ?to, messages = ?numbers(), "delivers");
-            outlet.deliver(shard, self.term, to, id, messages);
+            act(Action::Deliver { shard, term: self.term, to, queue: id, messages });
         }
     }
 
     /// Has entries read from a message on, where none are being read.
-    fn read_for(&mut self, shard: u32, id: QueueId, queue: &Queue, message: u64, outlet: &dyn Outlet) {
+    fn read_for(&mut self, shard: u32, id: QueueId, queue: &Queue, message: u64, act: &Act) {
         if self.reading.is_some() {
             return;
         }
         self.reading = Some(id);
         let ahead = queue.entries_from(message).map(|(entry, _)| entry).take(READ_AHEAD_ENTRIES);
-        outlet.read(shard, self.term, ahead.filter(|entry| !self.bodies.has(*entry)).collect());
+        let entries = ahead.filter(|entry| !self.bodies.has(*entry)).collect();
+        act(Action::ReadEntries { shard, term: self.term, entries });
     }
 
     /// These entries were read: the first of those that were asked for, and as many of the others as are small enough.
-    pub(super) fn read(
-        &mut self,
-        shard: u32,
-        entries: Vec<(u64, Option<Bytes>)>,
-        machine: &ShardMachine,
-        outlet: &dyn Outlet,
-    ) {
+    pub(super) fn read(&mut self, shard: u32, entries: Vec<(u64, Option<Bytes>)>, machine: &ShardMachine, act: &Act) {
         let Some(id) = self.reading else { return };
         for (entry, bytes) in entries {
             if machine.needs(entry) {
                 // In one that is nowhere there is nothing.
                 self.bodies.insert(entry, detached(bytes.unwrap_or_default()));
                 // At once: the next one may take its place in memory. Nothing else is read before all of these are.
-                self.dispatch(shard, id, machine, outlet);
+                self.dispatch(shard, id, machine, act);
                 // An entry may have messages of thousands of queues: each would have it read again.
                 for other in self.unread.waiting_for(entry) {
-                    self.dispatch(shard, other, machine, outlet);
+                    self.dispatch(shard, other, machine, act);
                 }
             }
         }
         self.reading = None;
         while self.reading.is_none() {
             let Some(next) = self.unread.next_after(id) else { return };
-            self.dispatch(shard, next, machine, outlet);
+            self.dispatch(shard, next, machine, act);
         }
     }
 }

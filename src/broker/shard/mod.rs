@@ -2,7 +2,8 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `state.rs` | [`ShardState`]: the replicated machine, and the hand-outs while this replica leads |
+//! | `replicas.rs` | [`Replicas`]: the replicas that are open on this node |
+//! | `state.rs` | [`ShardState`]: the replicated machine, and the dispatchers while this replica leads |
 //! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
 //! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
 //! | `leader_state.rs`, `entry_cache.rs` | what a leader knows and does not replicate; entries of the log in memory |
@@ -13,19 +14,47 @@
 //! | `in_turn.rs` | reads of the journal for whoever waits only so long |
 //! | `batcher.rs` | [`Batcher`]: requests of all nodes, put together into entries |
 //! | `replica.rs` | [`Replica`]: group, state and batcher, and what follows a change of leader |
+//! | `action.rs` | what a shard's leader decides, and the one place that carries it out |
+//! | `auto_delete.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
+//! | `compaction.rs` | how the logs of all replicas are kept short, and their journal small |
+//! | `consuming.rs` | the leader attaches consumers, answers gets, and requeues what lost nodes held |
+//! | `deletion.rs` | the leader deletes a queue |
+//! | `leadership.rs` | this node announces the shards that it leads |
+//! | `log_answers.rs` | room for large answers to reads of logs from other nodes |
+//! | `log_requests.rs` | a replica answers reads of logs, and the leader trims them by their retention |
+//! | `purging.rs` | how a queue is purged, and only once |
+//! | `reconcile.rs` | the queues that reconciling makes, deletes and clears in the shards that this node leads |
+//! | `reports.rs` | leaders report the members of their shards, and which are in sync |
 
+mod action;
+mod auto_delete;
 mod batcher;
+mod compaction;
+mod consuming;
+mod deletion;
 mod doubt;
 mod entry_cache;
 mod in_turn;
 mod leader_state;
+mod leadership;
+mod log_answers;
+mod log_requests;
 mod logs;
 mod missed;
+mod purging;
+mod reconcile;
 mod replica;
+mod replicas;
+mod reports;
 mod state;
 mod unread;
 
-pub(crate) use batcher::{Answers, Batcher};
+pub(crate) use batcher::Batcher;
+pub(crate) use compaction::beside;
+pub(crate) use log_requests::{DISTANCE, WAIT};
 pub(crate) use logs::{LogBatch, LogRead};
-pub(crate) use replica::{OnLeader, Replica};
-pub(crate) use state::{Closing, Handed, Lost, Outlet, Renewal, ShardState, Taken};
+pub(crate) use reconcile::InFlight;
+pub(crate) use replica::Replica;
+pub(crate) use replicas::Replicas;
+pub use replicas::ScrubFigures;
+pub(crate) use state::{Closing, Handed, Lost, Renewal, ShardState, Taken};

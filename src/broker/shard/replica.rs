@@ -1,10 +1,9 @@
 //! A replica of a shard on this node, and what follows a change of leader.
 
 use std::{
-    collections::BTreeSet,
     io,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -12,30 +11,20 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_queue::{Location, QueueId};
-use ferrymq_replication::{DiskReader, Group, NodeId, task};
+use ferrymq_replication::{DiskReader, Group, task};
 use tokio::{
     sync::Mutex,
     task::JoinSet,
     time::{Instant, timeout},
 };
 
-use super::{Batcher, ShardState, batcher::Answers, in_turn::read_in_turn};
+use super::{Batcher, Replicas, ShardState, in_turn::read_in_turn};
 
 /// Bytes of entries at which no more are read ahead of consumers.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 /// A leader that no majority has answered for so long hands nothing out. Far more than its lease, which slow disks let run out
 /// again and again.
 const PAUSE_AFTER: Duration = Duration::from_secs(5);
-
-/// Who hears of a change of leader.
-pub(crate) trait OnLeader: Send + Sync + 'static {
-    /// This node leads a shard from now on, in this term. Gives the nodes that are to tell what their consumers hold, and
-    /// those that are out of reach.
-    fn leading(&self, shard: u32, term: u64) -> (BTreeSet<NodeId>, BTreeSet<NodeId>);
-
-    /// All of these nodes were asked; those that are silent for too long are given up by [`ShardState::stop_waiting`].
-    fn asked(&self, shard: u32, term: u64);
-}
 
 /// A replica.
 pub(crate) struct Replica {
@@ -55,16 +44,21 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub(crate) fn new(
-        group: Arc<Group<ShardState>>,
-        answers: Arc<dyn Answers>,
-        on_leader: Arc<dyn OnLeader>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(group: Arc<Group<ShardState>>, replicas: &Arc<Replicas>) -> Arc<Self> {
         let batcher = Arc::new(Batcher::default());
         let mut tasks = JoinSet::new();
-        tasks.spawn(task::bound(batcher.clone().run(group.clone(), answers)));
+        tasks.spawn(task::bound({
+            let (batcher, group) = (batcher.clone(), group.clone());
+            let (catalogue, peers) = (replicas.catalogue.clone(), replicas.peers.clone());
+            async move {
+                // Until then it may be begun again under its number, and would want requests that their nodes have let go of.
+                catalogue.until_begun(group.id()).await;
+                let first = catalogue.request_to_skip(group.id());
+                batcher.run(group, first, move |node, notice| peers.notify(node, notice)).await;
+            }
+        }));
         let serves = Arc::new(AtomicU64::new(0));
-        tasks.spawn(task::bound(follow_leadership(group.clone(), on_leader, serves.clone())));
+        tasks.spawn(task::bound(follow_leadership(group.clone(), Arc::downgrade(replicas), serves.clone())));
         Arc::new(Self {
             group,
             batcher,
@@ -197,19 +191,20 @@ fn read_ahead(
     Some(read)
 }
 
-async fn follow_leadership(group: Arc<Group<ShardState>>, on_leader: Arc<dyn OnLeader>, serves: Arc<AtomicU64>) {
+async fn follow_leadership(group: Arc<Group<ShardState>>, replicas: Weak<Replicas>, serves: Arc<AtomicU64>) {
     let mut leadership = group.leadership();
     let mut led: Option<u64> = None;
     loop {
         let now = *leadership.borrow_and_update();
         if now.leading && led != Some(now.term) {
             led = Some(now.term);
-            let (awaited, out_of_reach) = on_leader.leading(group.id(), now.term);
+            let Some(replicas) = replicas.upgrade() else { return };
+            let (awaited, out_of_reach) = replicas.peers.split_by_reach();
             group.machine().lead(now.term, awaited);
             // Before anybody hears who leads, and tells. Nothing is deleted meanwhile: this node itself is awaited.
             group.machine().not_heard(out_of_reach);
             serves.store(now.term, Ordering::Release);
-            on_leader.asked(group.id(), now.term);
+            replicas.announce_leadership(group.id(), now.term);
         } else if !now.leading && led.is_some() && !keeps_serving() {
             led = None;
             serves.store(0, Ordering::Release);

@@ -10,6 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use ferrymq_catalogue::OUTGROWN;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
     Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, Location, QueueId, SavedShard, ShardMachine,
@@ -17,31 +18,17 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
-pub(crate) use self::renewal::Renewal;
-use super::{leader_state::LeaderState, logs::Logs};
+use super::{action::Act, leader_state::LeaderState, logs::Logs};
 use crate::{
+    admin::QueueTotals,
+    gateway::Only,
     link::{Attachment, GetReply, QueueCounts},
-    node::{OUTGROWN, Only, QueueTotals},
 };
+
+pub(crate) use self::renewal::Renewal;
 
 /// Messages as they are handed out, each encoded.
 pub(crate) type Handed = Vec<(Unsettled, Bytes)>;
-
-/// Where a leader's effects go. Called with the shard locked: must not wait, nor come back to the shard.
-pub(crate) trait Outlet: Send + Sync + 'static {
-    /// Messages for a consumer.
-    fn deliver(&self, shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Handed);
-
-    /// Entries of the log are to be read, and given to [`ShardState::read`].
-    fn read(&self, shard: u32, term: u64, entries: Vec<u64>);
-
-    /// A consumer's queue is gone.
-    fn gone(&self, to: ConsumerKey);
-
-    /// The last consumer of a queue that is to go with it has gone. Nobody begins to consume it in this term until it was
-    /// decided whether it is deleted.
-    fn deserted(&self, shard: u32, term: u64, queue: QueueId);
-}
 
 /// What a node was taken to hold and has lost, or was held at one that is not known (0); whoever leads in this term takes it
 /// back.
@@ -103,12 +90,12 @@ pub(crate) struct ShardState {
     machine: ShardMachine,
     lead: Option<LeaderState>,
     logs: Logs,
-    outlet: Arc<dyn Outlet>,
+    act: Box<Act>,
 }
 
 impl ShardState {
-    pub(crate) fn new(shard: u32, outlet: Arc<dyn Outlet>, pages: Option<Arc<dyn PageStore>>) -> Self {
-        Self { shard, machine: ShardMachine::new(pages), lead: None, logs: Logs::default(), outlet }
+    pub(crate) fn new(shard: u32, act: Box<Act>, pages: Option<Arc<dyn PageStore>>) -> Self {
+        Self { shard, machine: ShardMachine::new(pages), lead: None, logs: Logs::default(), act }
     }
 
     pub(crate) fn machine(&self) -> &ShardMachine {
@@ -190,7 +177,7 @@ impl ShardState {
         let Some(id) = QueueId::new(queue) else { return };
         let Some(dispatcher) = lead.dispatchers.get_mut(&id) else { return };
         if dispatcher.detach(key) {
-            lead.leave(self.shard, id, &self.machine, &*self.outlet);
+            lead.leave(self.shard, id, &self.machine, &*self.act);
         }
     }
 
@@ -215,13 +202,13 @@ impl ShardState {
         // One that does not reach this leader never tells: that is no reason to keep every queue.
         lead.unheard.retain(|_, was_unheard| !std::mem::replace(was_unheard, true));
         lead.missed.look();
-        lead.desert_left(self.shard, &self.machine, &*self.outlet);
+        lead.desert_left(self.shard, &self.machine, &*self.act);
         let is_deserted = |id: &QueueId| {
             !lead.is_closing(*id) && lead.dispatchers.get(id).is_none_or(|dispatcher| dispatcher.consumers() == 0)
         };
         let deserted: BTreeSet<QueueId> = self.machine.all_passing().filter(is_deserted).collect();
         for id in deserted.intersection(&std::mem::take(&mut lead.deserted)) {
-            lead.desert(self.shard, *id, &*self.outlet);
+            lead.desert(self.shard, *id, &*self.act);
         }
         lead.deserted = deserted;
     }
@@ -330,7 +317,7 @@ impl ShardState {
     /// that is nowhere has no bytes.
     pub(crate) fn read(&mut self, term: u64, entries: Vec<(u64, Option<Bytes>)>) {
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) {
-            lead.read(self.shard, entries, &self.machine, &*self.outlet);
+            lead.read(self.shard, entries, &self.machine, &*self.act);
         }
     }
 
@@ -443,7 +430,7 @@ impl ShardState {
     /// of what an earlier leader handed out.
     fn dispatch_all(&mut self) -> Vec<Lost> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return Vec::new() };
-        lead.desert_left(self.shard, &self.machine, &*self.outlet);
+        lead.desert_left(self.shard, &self.machine, &*self.act);
         let mut lost = Vec::new();
         if !std::mem::replace(&mut lead.has_begun, true) {
             let held = self.machine.queues().filter_map(|(id, queue)| {
@@ -462,7 +449,7 @@ impl ShardState {
 
     fn dispatch(&mut self, id: QueueId) {
         if let Some(lead) = &mut self.lead {
-            lead.dispatch(self.shard, id, &self.machine, &*self.outlet);
+            lead.dispatch(self.shard, id, &self.machine, &*self.act);
         }
     }
 
@@ -493,8 +480,8 @@ impl Machine for ShardState {
                 let command = if at.term == lead.term { command } else { super::entry_cache::detached(command) };
                 lead.bodies.insert(at.index, command);
             }
-            for queue in lead.follow(&effects.happened, &self.machine, &*self.outlet) {
-                lead.dispatch(self.shard, queue, &self.machine, &*self.outlet);
+            for queue in lead.follow(&effects.happened, &self.machine, &*self.act) {
+                lead.dispatch(self.shard, queue, &self.machine, &*self.act);
             }
         }
         *freed = effects.freed;

@@ -221,7 +221,7 @@ pub enum Command {
         /// The shards to make again.
         anew: BTreeSet<u32>,
     },
-    /// All nodes know what came with this level: see `node/level.rs`, where a new command says its own.
+    /// All nodes know what came with this level: see `metadata/level.rs`, where a new command says its own.
     RaiseLevel {
         /// The new level.
         to: u32,

@@ -20,6 +20,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_archive::{Archive, Backup, Destination, Entry, LogPart, Place, Put};
+use ferrymq_catalogue::{ShardSource, Upto};
 use ferrymq_journal::{Options, SystemDisk};
 use ferrymq_replication::{
     Applied, Clock, GroupId, Lane, NodeId, State, StateReader, Store, Timing, Transport, TransportError,
@@ -33,10 +34,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::{
-    archiving::{ArchiveOpener, Archiving, BackupStep, Jobs, Replay},
-    catalogue::{ShardSource, Upto},
-};
+use crate::archiving::{ArchiveOpener, Archiving, BackupStep, Jobs, Replay};
 
 /// Needs all that it was told.
 struct Told(Vec<u64>);

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_archive::{Archive, ArchiveError};
+use ferrymq_catalogue::Upto;
 
 use super::{catalogue::replay_catalogue, not_archived, shard::source};
 use crate::{
     archiving::{SourceError, read_to_restore},
-    catalogue::{CATALOGUE_GROUP, Upto},
+    metadata::CATALOGUE_GROUP,
 };
 
 /// The shards that a restore to the last moment needs, and of which a cluster's archive has nothing. Only 0 where it has no
@@ -45,12 +46,13 @@ async fn has_any_of(archive: &Archive, group: u32) -> Result<bool, ArchiveError>
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Entry, LogPart};
+    use ferrymq_catalogue::Command;
     use tempfile::TempDir;
 
     use super::*;
     use crate::{
         archiving::fixture::{archive_in, commands_at, formed_at},
-        catalogue::{CatalogueMachine, Command},
+        metadata::CatalogueMachine,
     };
 
     #[tokio::test]

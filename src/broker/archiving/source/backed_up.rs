@@ -5,13 +5,11 @@
 use std::collections::BTreeMap;
 
 use ferrymq_archive::{Archive, ArchiveError, Trouble};
+use ferrymq_catalogue::{ShardSource, Upto};
 use futures::{StreamExt as _, stream};
 
 use super::shard::reaches;
-use crate::{
-    archiving::{Replay, ReplayError, SourceError, base::is_passing, read_to_restore},
-    catalogue::{ShardSource, Upto},
-};
+use crate::archiving::{Replay, ReplayError, SourceError, base::is_passing, read_to_restore};
 
 /// Records of backups that are read: hourly ones of more than a year. Those of a schedule have their times in their names.
 const MOST_RECORDS: usize = 10_000;
@@ -141,7 +139,7 @@ mod tests {
             fixture::{archive_in, base_at, commands_at, formed_at},
             source::{RestoreTarget, find},
         },
-        catalogue::CATALOGUE_GROUP,
+        metadata::CATALOGUE_GROUP,
     };
 
     /// A backup that ended at 30, and has what was published in a shard up to this entry.

@@ -1,13 +1,11 @@
 //! Whether the shards of an archive may be of two histories, as the volumes of its cluster were brought back.
 
 use ferrymq_archive::{Archive, ArchiveError};
+use ferrymq_catalogue::Upto;
 use futures::{StreamExt as _, stream};
 
 use super::shard::reaches;
-use crate::{
-    archiving::{base::is_passing, read_to_restore},
-    catalogue::Upto,
-};
+use crate::archiving::{base::is_passing, read_to_restore};
 
 /// What is to be said of a restore that may lead to a moment after volumes were brought back. A shard that had changed since they
 /// were copied is archived no more, and has a note of that. Any other goes on, also with the acknowledgements of what was passed

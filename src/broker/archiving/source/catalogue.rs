@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_archive::{Archive, Base, Entry, LogPart, StateDigest};
+use ferrymq_catalogue::{OUTGROWN, ShardSource, Upto};
 use ferrymq_replication::{Applied, Machine as _, StateReader, task};
 use futures::StreamExt as _;
 
 use super::{base_before, ends::is_endless};
 use crate::{
     archiving::{Replay, ReplayError, SourceError, read_to_restore},
-    catalogue::{CatalogueMachine, ShardSource, Upto},
-    node::OUTGROWN,
+    metadata::CatalogueMachine,
 };
 
 /// The most bytes of a catalogue's state.

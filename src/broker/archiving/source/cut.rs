@@ -1,8 +1,7 @@
 //! What a backup has of a shard, as the catalogue of a new cluster keeps it.
 
 use ferrymq_archive::ShardCut;
-
-use crate::catalogue::{ShardSource, Upto};
+use ferrymq_catalogue::{ShardSource, Upto};
 
 /// What a backup has of a shard. Records are read by position, so the entry of the cut is in no field of its own: an earlier
 /// version takes it for another format of the digest, compares nothing, and takes all entries as a whole.

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use ferrymq_archive::{Archive, ArchiveError};
+use ferrymq_catalogue::{Catalogue, ShardSource, Upto};
 use ferrymq_replication::task;
 use futures::{StreamExt as _, future::try_join_all, stream};
 
 use super::{catalogue::Replayed, not_archived, shard::reaches};
 use crate::{
     archiving::{Replay, ReplayError, SourceError},
-    catalogue::{CATALOGUE_GROUP, Catalogue, ShardSource, Upto},
+    metadata::CATALOGUE_GROUP,
 };
 
 /// Whether what is confirmed now would still be wanted.
@@ -87,6 +88,7 @@ async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Base, Entry, LogPart};
+    use ferrymq_catalogue::Command;
     use tempfile::TempDir;
 
     use super::*;
@@ -95,7 +97,7 @@ mod tests {
             fixture::{archive_in, base_at, commands_at, formed_at},
             source::{RestoreTarget, catalogue::replay_catalogue, find},
         },
-        catalogue::{CatalogueMachine, Command},
+        metadata::CatalogueMachine,
     };
 
     fn two_entries(group: u32, first: u64) -> LogPart {

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     archiving::{ArchiveOpener, SourceError, read_to_restore},
-    catalogue::CATALOGUE_GROUP,
     identity::formed_as,
+    metadata::CATALOGUE_GROUP,
 };
 
 /// By how many milliseconds the clocks of two clusters may differ.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_archive::{Archive, ArchiveError};
+use ferrymq_catalogue::{Catalogue, ShardSource, Upto};
 
 use super::{
     catalogue::replay_catalogue,
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     archiving::{SourceError, base::is_passing, read_to_restore},
-    catalogue::{CATALOGUE_GROUP, Catalogue, ShardSource, Upto},
+    metadata::CATALOGUE_GROUP,
 };
 
 /// The shards with queues that are replayed up to a time. Where one ends at an index, or is made of another one, it is known or
@@ -89,6 +90,7 @@ async fn backed_up_since(archive: &Archive, time: u64) -> Result<BTreeSet<u32>, 
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Backup, Base, Destination, Entry, Key, LogPart, Place, ShardCut};
+    use ferrymq_catalogue::Command;
     use tempfile::TempDir;
 
     use super::*;
@@ -97,7 +99,7 @@ mod tests {
             fixture::{archive_in, commands_at, formed_at},
             source::{RestoreTarget, find},
         },
-        catalogue::{CatalogueMachine, Command},
+        metadata::CatalogueMachine,
     };
 
     fn of_catalogue(first: u64, time: u64, command: &Command) -> LogPart {

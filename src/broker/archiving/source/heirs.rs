@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use ferrymq_archive::Archive;
+use ferrymq_catalogue::{Catalogue, ShardSource, Upto};
 
 use super::shard::{or_unfinished, source};
-use crate::{
-    archiving::SourceError,
-    catalogue::{Catalogue, ShardSource, Upto},
-};
+use crate::archiving::SourceError;
 
 /// A shard that has taken the place of one that was given up.
 pub(super) struct Heir {

@@ -4,10 +4,14 @@
 use std::time::Duration;
 
 use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
+use ferrymq_catalogue::Restoration;
 use tokio::time::timeout;
 
 use super::{ALL_THAT_IS_ARCHIVED, Found, RestoreTarget};
-use crate::{archiving::read_to_restore, catalogue::Restoration, identity::formed_as, node::is_only_overdue};
+use crate::{
+    archiving::{is_only_overdue, read_to_restore},
+    identity::formed_as,
+};
 
 /// How long later folders are looked at. Credentials may be good only for the one that is named.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
@@ -170,6 +174,7 @@ async fn first_with_shards(folders: &[Folder]) -> Result<Option<&str>, ArchiveEr
 #[cfg(test)]
 mod tests {
     use ferrymq_archive::{Entry, LogPart};
+    use ferrymq_catalogue::{Command, NodeRecord, RestoredFormation};
     use tempfile::TempDir;
 
     use super::*;
@@ -178,7 +183,7 @@ mod tests {
             ArchiveOpener, find_in,
             fixture::{archive_in, formed_at},
         },
-        catalogue::{CATALOGUE_GROUP, CatalogueMachine, Command, NodeRecord, RestoredFormation},
+        metadata::{CATALOGUE_GROUP, CatalogueMachine},
     };
 
     async fn found_in(archive: &Archive, target: RestoreTarget) -> Found {

@@ -1,11 +1,9 @@
 //! The base that a shard begins with, and where its log is to end.
 
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, Gap};
+use ferrymq_catalogue::{ShardSource, Upto};
 
-use crate::{
-    archiving::{SourceError, read_to_restore, reading::unless_lost},
-    catalogue::{ShardSource, Upto},
-};
+use crate::archiving::{SourceError, read_to_restore, reading::unless_lost};
 
 /// What a shard is made of; none where the archive has nothing of it.
 pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<Option<ShardSource>, SourceError> {

@@ -9,7 +9,7 @@ use ferrymq_replication::NodeId;
 use super::{Lost, ShardState, consumer_of, find};
 use crate::{
     link::{Claimed, Claims, HeldBy},
-    shard::{doubt::missing, leader_state::LeaderState},
+    shard::{action::Action, doubt::missing, leader_state::LeaderState},
 };
 
 /// How many times [`ShardState::stop_waiting`] spares a node that has begun to tell, after it was heard last.
@@ -95,7 +95,7 @@ impl ShardState {
                 .is_some_and(|(id, _)| lead.attach(id, consumer_of(node, &attachment), under_way));
             // Its queue is gone, or another one has it for itself: its client is told, and does not wait for nothing.
             if !attached {
-                self.outlet.gone(ConsumerKey { node, consumer: attachment.consumer });
+                (self.act)(Action::Cancel { to: ConsumerKey { node, consumer: attachment.consumer } });
             }
         }
         lead.awaited.remove(&node);

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod cut_off;
+mod locking;
 mod lost_answers;
 mod pacing;
 mod purging;
@@ -15,7 +16,10 @@ use ferrymq_queue::{CommandWriter, DeleteIf, Request, Window, encode_request};
 use ferrymq_replication::in_memory;
 
 use super::*;
-use crate::link::{Claimed, Claims};
+use crate::{
+    link::{Claimed, Claims},
+    shard::action::Action,
+};
 
 const QUEUE: QueueId = QueueId::MIN;
 const IF_UNUSED: Only = Only { if_unused: true, if_empty: false };
@@ -28,23 +32,17 @@ struct Told {
     gone: Mutex<Vec<ConsumerKey>>,
 }
 
-impl Outlet for Told {
-    fn deliver(&self, _: u32, _: u64, to: ConsumerKey, _: QueueId, messages: Handed) {
-        let delivered = messages.into_iter().map(|(held, _)| (to.node, held.message, held.returns > 0));
-        self.delivered.lock().unwrap().extend(delivered);
-    }
-
-    fn read(&self, _: u32, _: u64, entries: Vec<u64>) {
-        self.read.lock().unwrap().extend(entries);
-    }
-
-    fn gone(&self, to: ConsumerKey) {
-        self.gone.lock().unwrap().push(to);
-    }
-
-    fn deserted(&self, _: u32, _: u64, queue: QueueId) {
-        self.deserted.lock().unwrap().push(queue);
-    }
+/// Returns a closure that records a leader's actions.
+fn recording(told: Arc<Told>) -> Box<Act> {
+    Box::new(move |action| match action {
+        Action::Deliver { to, messages, .. } => {
+            let delivered = messages.into_iter().map(|(held, _)| (to.node, held.message, held.returns > 0));
+            told.delivered.lock().unwrap().extend(delivered);
+        }
+        Action::Cancel { to } => told.gone.lock().unwrap().push(to),
+        Action::ReadEntries { entries, .. } => told.read.lock().unwrap().extend(entries),
+        Action::DeleteUnused { queue, .. } => told.deserted.lock().unwrap().push(queue),
+    })
 }
 
 fn apply(state: &mut ShardState, index: u64, write: impl FnOnce(&mut CommandWriter)) -> Bytes {
@@ -84,7 +82,7 @@ impl PageStore for Asking {
 #[test]
 fn a_shard_answers_while_another_state_is_read_for_it() {
     let pages = Arc::new(Asking::default());
-    let shard = Arc::new(Mutex::new(ShardState::new(1, Arc::new(Told::default()), Some(pages.clone()))));
+    let shard = Arc::new(Mutex::new(ShardState::new(1, Box::new(drop), Some(pages.clone()))));
     for index in 1..=1000 {
         apply(&mut shard.lock().unwrap(), index, |commands| commands.enqueue(QUEUE, &message(1)));
     }
@@ -110,7 +108,7 @@ fn attachment(consumer: u64) -> Attachment {
 #[test]
 fn nobody_begins_to_consume_a_queue_of_which_it_is_decided_whether_it_goes_with_its_last_consumer() {
     let told = Arc::new(Told::default());
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     state.lead(1, BTreeSet::new());
     let key = ConsumerKey { node: 2, consumer: 7 };
@@ -133,7 +131,7 @@ fn nobody_begins_to_consume_a_queue_of_which_it_is_decided_whether_it_goes_with_
 #[test]
 fn a_queue_whose_last_consumer_went_with_a_leader_goes_when_nobody_comes_back_for_it() {
     let told = Arc::new(Told::default());
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     apply(&mut state, 1, |commands| {
         commands.create(QUEUE);
         commands.passing(QUEUE);
@@ -217,7 +215,7 @@ fn a_new_leader_waits_for_a_node_that_has_begun_to_tell_as_long_as_more_comes() 
 #[test]
 fn a_queue_stays_that_a_node_may_consume_which_has_not_told_a_new_leader_in_time() {
     let told = Arc::new(Told::default());
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     apply(&mut state, 1, |commands| {
         commands.create(QUEUE);
         commands.passing(QUEUE);
@@ -254,7 +252,7 @@ fn nobody_begins_to_consume_until_every_deletion_with_a_condition_is_decided() {
 
 #[test]
 fn a_queue_that_a_leader_has_not_heard_of_is_not_taken_for_deleted() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     state.lead(1, BTreeSet::new());
     assert_eq!(state.left_in(QUEUE, 1), None);
     assert!(state.close(QUEUE, IF_UNUSED).is_some());
@@ -265,7 +263,7 @@ fn a_queue_that_a_leader_has_not_heard_of_is_not_taken_for_deleted() {
 
 #[test]
 fn a_queue_is_not_unused_before_a_node_is_gone_that_a_new_leader_does_not_reach() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     state.lead(1, BTreeSet::from([1]));
     state.not_heard(BTreeSet::from([2]));
@@ -321,7 +319,7 @@ fn nobody_is_told_that_a_queue_is_there_which_goes_once_the_last_node_has_told()
 
 #[test]
 fn a_node_that_never_tells_a_new_leader_who_consumes_keeps_no_queue_from_being_deleted_for_long() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     state.lead(1, BTreeSet::from([2]));
     state.stop_waiting(1);
@@ -336,7 +334,7 @@ fn a_node_that_never_tells_a_new_leader_who_consumes_keeps_no_queue_from_being_d
 #[test]
 fn a_queue_goes_with_its_last_consumer_only_when_a_new_leader_has_heard_of_all_others() {
     let told = Arc::new(Told::default());
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     apply(&mut state, 1, |commands| {
         commands.create(QUEUE);
         commands.passing(QUEUE);
@@ -359,7 +357,7 @@ fn a_queue_goes_with_its_last_consumer_only_when_a_new_leader_has_heard_of_all_o
 #[test]
 fn what_a_node_does_not_have_comes_back_and_what_it_was_handed_since_it_was_asked_does_not() {
     let told = Arc::new(Told::default());
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     state.lead(1, BTreeSet::new());
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     state.attach(2, &Attachment { prefetch: None, ..attachment(7) }).unwrap();
@@ -392,7 +390,7 @@ fn message(bytes: usize) -> Message {
 
 /// A leader that has no entry in memory: it leads only now.
 fn leader(told: &Arc<Told>, entries: &[&[(QueueId, usize)]]) -> (ShardState, Vec<Bytes>) {
-    let mut state = ShardState::new(1, told.clone(), None);
+    let mut state = ShardState::new(1, recording(told.clone()), None);
     let put = |(index, messages): (u64, &&[(QueueId, usize)])| {
         apply(&mut state, index, |commands| {
             messages.iter().for_each(|(queue, bytes)| commands.enqueue(*queue, &message(*bytes)));
@@ -432,7 +430,7 @@ fn a_leader_that_has_paused_counts_a_queue_whose_deletion_it_cannot_decide() {
 
 #[test]
 fn nothing_is_purged_before_it_is_known_what_consumers_hold() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     apply(&mut state, 1, |commands| commands.enqueue(QUEUE, &message(1)));
     state.lead(2, BTreeSet::from([2]));
     assert_eq!(state.purge(QUEUE.get(), None), None);
@@ -443,7 +441,7 @@ fn nothing_is_purged_before_it_is_known_what_consumers_hold() {
 
 #[test]
 fn a_long_queue_is_purged_in_parts_and_what_comes_meanwhile_stays() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     let small = message(0);
     apply(&mut state, 1, |commands| (0..PURGED_AT_A_TIME + 5).for_each(|_| commands.enqueue(QUEUE, &small)));
     state.lead(1, BTreeSet::new());
@@ -465,7 +463,7 @@ fn a_long_queue_is_purged_in_parts_and_what_comes_meanwhile_stays() {
 
 #[test]
 fn a_purge_goes_on_at_another_leader_and_takes_nothing_that_came_since_it_began() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     let (small, last) = (message(0), PURGED_AT_A_TIME as u64 + 2);
     apply(&mut state, 1, |commands| (0..last).for_each(|_| commands.enqueue(QUEUE, &small)));
     state.lead(1, BTreeSet::new());
@@ -508,7 +506,7 @@ fn a_get_that_was_meant_for_an_earlier_term_takes_nothing() {
 
 #[test]
 fn a_purge_costs_what_there_is_and_not_what_there_was() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     state.lead(1, BTreeSet::new());
     state.attach(2, &attachment(7)).unwrap();
     let (small, last) = (message(0), 3 * PURGED_AT_A_TIME as u64);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ferrymq_admin_api::{Formation, Phase, UserView};
 use ferrymq_testkit::Chance;
 
-/// A broker that has not heard the catalogue's leader for so many milliseconds serves no more: `broker/node/currency.rs`.
+/// A broker that has not heard the catalogue's leader for so many milliseconds serves no more: `broker/metadata/catch_up.rs`.
 const CUT_OFF_AFTER: u64 = 5_000;
 
 /// A broker's data, which is what its volume holds.

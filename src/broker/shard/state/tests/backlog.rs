@@ -126,7 +126,7 @@ fn a_large_entry_stays_in_memory_while_it_is_used_and_is_read_again_for_a_consum
 
 #[test]
 fn a_mirror_lets_go_of_a_large_entry_of_a_log_that_nobody_reads_any_more() {
-    let mut state = ShardState::new(1, Arc::new(Told::default()), None);
+    let mut state = ShardState::new(1, Box::new(drop), None);
     apply(&mut state, 1, |commands| commands.create(QUEUE));
     let _changes = state.changes_of_log(QUEUE).unwrap();
     let entry = apply(&mut state, 2, |commands| commands.enqueue(QUEUE, &message(3 << 20)));

@@ -1,0 +1,25 @@
+//! Topics, users and statistics, for the admin API.
+//!
+//! | file | what is in it |
+//! |---|---|
+//! | `state.rs` | [`Admin`]: what the requests of the admin API share |
+//! | `statistics.rs` | the node in figures |
+//! | `topic_list.rs` | the list of all topics, which the operator follows |
+//! | `topic_names.rs` | whether the names and numbers of a topic can be |
+//! | `topic_room.rs` | whether there is memory for the bindings of a topic |
+//! | `topics.rs` | topics: declaring, removing and looking at them, for the admin API |
+//! | `users.rs` | users: declaring, removing and looking at them, for the admin API |
+
+mod state;
+mod statistics;
+mod topic_list;
+mod topic_names;
+mod topic_room;
+mod topics;
+mod users;
+
+pub(crate) use state::Admin;
+pub use statistics::{LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics};
+pub use topic_list::{TopicList, TopicPage};
+pub use topics::{Binding, QueueInTopic, QueueView, Topic, TopicLog, TopicRefusal, TopicView};
+pub use users::{User, UserDeclared, UserPermission, UserRefusal, UserView};

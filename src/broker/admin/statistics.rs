@@ -1,0 +1,341 @@
+//! A node in figures, as they are when it is asked. What is counted as messages pass is in `counters.rs`; the rest is found
+//! out here, by whoever asks.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+
+use ferrymq_queue::QueueId;
+use ferrymq_replication::GroupView;
+
+use super::Admin;
+use crate::{counters::Count, lifecycle::Phase, link::QueueCounts, metadata::CATALOGUE_GROUP, shard::ScrubFigures};
+
+/// A node in figures. All that is counted begins with 0 when it is started.
+#[derive(Debug, Clone, Default)]
+pub struct Statistics {
+    /// It serves clients.
+    pub serves: bool,
+    /// It is being filled anew, because its data was damaged.
+    pub damaged: bool,
+    /// It leads the catalogue.
+    pub leads_catalogue: bool,
+    /// It is given only the shards that their leaders cannot keep.
+    pub in_reserve: bool,
+    /// Other nodes of its cluster.
+    pub peers: u64,
+    /// Those of them that it does not reach.
+    pub peers_unreachable: u64,
+    /// Clients that are logged in.
+    pub sessions: u64,
+    /// Consumers of its clients, of queues and of logs.
+    pub consumers: u64,
+    /// What it counted as messages passed.
+    pub messages: MessageCounts,
+    /// Logins that were refused.
+    pub logins_refused: u64,
+    /// Publishers wait, because this node or another one is short of something.
+    pub publishers_blocked: bool,
+    /// This node takes more memory than publishers may fill.
+    pub short_of_memory: bool,
+    /// There is no space on its disk for another segment of its journal.
+    pub short_of_disk: bool,
+    /// Bytes of memory that its process takes.
+    pub memory_used: u64,
+    /// Bytes of memory beyond which publishers wait.
+    pub memory_high_water: u64,
+    /// Its replicas of shards.
+    pub shards: ShardCounts,
+    /// The queues of the shards that it leads.
+    pub queues: QueueTotals,
+    /// Its journal.
+    pub journal: ferrymq_journal::Statistics,
+    /// What scrubbing has found in that.
+    pub scrub: ScrubFigures,
+}
+
+/// What a node counted as messages passed between its clients and the cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MessageCounts {
+    /// Published by its clients.
+    pub published: u64,
+    /// Their bytes: bodies, properties and names.
+    pub published_bytes: u64,
+    /// Those of them that went to no queue.
+    pub unroutable: u64,
+    /// Confirmed to publishers: on disk at a majority of the mirrors.
+    pub confirmed: u64,
+    /// Handed to its clients.
+    pub delivered: u64,
+    /// Their bytes.
+    pub delivered_bytes: u64,
+    /// Those of them that had been handed out before.
+    pub redelivered: u64,
+    /// Acknowledged, or sent to a client that acknowledges nothing.
+    pub acknowledged: u64,
+    /// Given back to their queues.
+    pub requeued: u64,
+    /// Not wanted, and not given back.
+    pub discarded: u64,
+}
+
+/// A node's replicas of shards. The catalogue counts only in `out_of_sync`, `unavailable` and `lag`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ShardCounts {
+    /// Shards that it holds a replica of.
+    pub replicas: u64,
+    /// Shards that it leads.
+    pub led: u64,
+    /// How often it came to lead one.
+    pub elections_won: u64,
+    /// Mirrors of shards that it leads, which miss or are not in sync.
+    pub out_of_sync: u64,
+    /// Shards that it holds and that take nothing: it reaches no leader of them, or leads them without a majority.
+    pub unavailable: u64,
+    /// Entries that the mirror furthest behind has not got, over the shards that it leads.
+    pub lag: u64,
+}
+
+/// Queues of the shards that a node leads: over all nodes, every queue counts once.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueTotals {
+    /// Queues that are no logs.
+    pub queues: u64,
+    /// Messages in them that nobody holds.
+    pub ready: u64,
+    /// Messages in them that were handed out, and are not settled.
+    pub unacknowledged: u64,
+    /// Bytes of all messages in them.
+    pub bytes: u64,
+    /// Logs: partitions of topics, and streams.
+    pub logs: u64,
+    /// Messages in them.
+    pub log_messages: u64,
+    /// Their bytes.
+    pub log_bytes: u64,
+}
+
+/// Shards and queues of a node, one by one.
+#[derive(Debug, Clone, Default)]
+pub struct Objects {
+    /// The shards that it leads.
+    pub shards: Vec<LedShard>,
+    /// Queues and logs of these, by virtual host and name. None that belongs to one connection alone: their names are
+    /// new ones each time.
+    pub queues: Vec<QueueFigures>,
+    /// How many more there are, beyond the most that were asked for.
+    pub left_out: u64,
+}
+
+/// A shard that a node leads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LedShard {
+    /// Its number; 0 is the catalogue.
+    pub shard: u32,
+    /// Mirrors that miss or are not in sync.
+    pub out_of_sync: u64,
+    /// Entries that the mirror furthest behind has not got.
+    pub lag: u64,
+}
+
+/// A queue or a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueFigures {
+    /// Its virtual host.
+    pub virtual_host: String,
+    /// Its name.
+    pub name: String,
+    /// It is a log: all of its messages count as ready, whoever read them.
+    pub log: bool,
+    /// Messages that nobody holds.
+    pub ready: u64,
+    /// Messages that were handed out, and are not settled.
+    pub unacknowledged: u64,
+    /// Consumers, on all nodes; not those of a log.
+    pub consumers: u64,
+}
+
+impl Admin {
+    /// This node in figures. Takes the lock of every shard that it leads once, for as long as it takes to go through its
+    /// queues: call it where blocking is allowed.
+    pub(crate) fn statistics(&self) -> Statistics {
+        let peers = self.peers.links.peers();
+        let (short_of_memory, short_of_disk) = (self.local.is_over_high_water(), self.local.store.is_short_of_space());
+        // Before the others, whose locks are held until all of them are there: logins and publishers would wait for every shard.
+        let (shards, queues, journal) =
+            (self.shard_counts(), self.queue_totals(), self.local.store.journal_statistics());
+        let scrub = *self.replicas.scrub_figures();
+        Statistics {
+            serves: self.lifecycle.phase().0 == Phase::Serving,
+            damaged: self.local.damage.lock().unwrap_or_else(std::sync::PoisonError::into_inner).is_some(),
+            leads_catalogue: self.catalogue.replica.get().is_some_and(|open| open.group.leadership().borrow().leading),
+            in_reserve: self.local.willingness.is_in_reserve(),
+            peers: peers.len() as u64,
+            peers_unreachable: peers.iter().filter(|(_, peer)| !peer.is_reachable()).count() as u64,
+            sessions: self.sessions.all().len() as u64,
+            consumers: self.shards.consumers().count(),
+            messages: self.message_counts(),
+            logins_refused: self.shards.counters().total(Count::LoginsRefused),
+            publishers_blocked: self.shards.blocked.borrow().is_some(),
+            short_of_memory,
+            short_of_disk,
+            memory_used: (self.local.settings.memory_used)(),
+            memory_high_water: self.local.settings.memory_high_water,
+            shards,
+            queues,
+            journal,
+            scrub,
+        }
+    }
+
+    fn message_counts(&self) -> MessageCounts {
+        let total = |what| self.shards.counters().total(what);
+        MessageCounts {
+            published: total(Count::Published),
+            published_bytes: total(Count::PublishedBytes),
+            unroutable: total(Count::Unroutable),
+            confirmed: total(Count::Confirmed),
+            delivered: total(Count::Delivered),
+            delivered_bytes: total(Count::DeliveredBytes),
+            redelivered: total(Count::Redelivered),
+            acknowledged: total(Count::Acknowledged),
+            requeued: total(Count::Requeued),
+            discarded: total(Count::Discarded),
+        }
+    }
+
+    fn shard_counts(&self) -> ShardCounts {
+        let mut counts =
+            ShardCounts { elections_won: self.shards.counters().total(Count::ElectionsWon), ..Default::default() };
+        for (shard, view) in self.group_views() {
+            if shard != CATALOGUE_GROUP {
+                counts.replicas += 1;
+                counts.led += u64::from(view.leadership.leading);
+            }
+            counts.unavailable += u64::from(!self.is_available(&view));
+            if view.leadership.leading {
+                counts.out_of_sync += self.out_of_sync(shard, &view);
+                counts.lag = counts.lag.max(view.lag);
+            }
+        }
+        counts
+    }
+
+    /// Every group of this node, the catalogue first.
+    fn group_views(&self) -> BTreeMap<u32, GroupView> {
+        let catalogue = self.catalogue.replica.get().map(|open| (CATALOGUE_GROUP, open.group.view()));
+        let shards = self.replicas.all().into_iter().map(|(shard, replica)| (shard, replica.group.view()));
+        catalogue.into_iter().chain(shards).collect()
+    }
+
+    fn is_available(&self, view: &GroupView) -> bool {
+        if view.leadership.leading {
+            return view.is_majority_in_sync();
+        }
+        let leader = view.leadership.leader.and_then(|leader| self.peers.links.peer(leader));
+        leader.is_some_and(|peer| peer.is_reachable())
+    }
+
+    /// Mirrors of a shard that this node leads, which are to be there and are not in sync.
+    fn out_of_sync(&self, shard: u32, view: &GroupView) -> u64 {
+        let placed =
+            self.catalogue.read(|catalogue| catalogue.records.shards.get(&shard).map(|it| it.placed_on.clone()));
+        let wanted: BTreeSet<u64> = placed.ok().flatten().unwrap_or_default();
+        wanted.union(&view.voters).filter(|node| !view.in_sync.contains(node)).count() as u64
+    }
+
+    fn queue_totals(&self) -> QueueTotals {
+        let logs = self.catalogue.read(|catalogue| catalogue.logs.queues.keys().copied().collect::<HashSet<u64>>());
+        let logs = logs.unwrap_or_default();
+        let mut totals = QueueTotals::default();
+        for (_, replica) in self.replicas.all() {
+            replica.group.machine().add_to(&mut totals, |queue: QueueId| logs.contains(&queue.get()));
+        }
+        totals
+    }
+
+    /// The shards that this node leads, and their queues whose names begin with a prefix, one by one.
+    pub(crate) fn objects(&self, prefix: &str, most: usize) -> Objects {
+        let led: BTreeMap<u32, GroupView> =
+            self.group_views().into_iter().filter(|(_, view)| view.leadership.leading).collect();
+        let mut objects = Objects::default();
+        for (shard, view) in &led {
+            let out_of_sync = self.out_of_sync(*shard, view);
+            objects.shards.push(LedShard { shard: *shard, out_of_sync, lag: view.lag });
+        }
+        let (found, left_out) = self.queues_of(&led, prefix, most);
+        objects.left_out = left_out;
+        let mut by_shard: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+        for (shard, queue, _) in &found {
+            by_shard.entry(*shard).or_default().push(*queue);
+        }
+        let mut counts: BTreeMap<u64, QueueCounts> = BTreeMap::new();
+        for (shard, queues) in by_shard {
+            let Some(replica) = self.replicas.get(shard) else { continue };
+            let state = replica.group.machine();
+            // One by one: a queue of which it is open whether it stays takes no others along.
+            counts.extend(queues.into_iter().filter_map(|queue| Some((queue, state.count(&[queue])?.pop()?))));
+        }
+        // One whose shard has just got another leader is left to that.
+        let counted = found.into_iter().filter_map(|(_, queue, named)| {
+            let QueueCounts { ready, messages, consumers } = counts.get(&queue).copied()?;
+            let unacknowledged = messages.saturating_sub(ready);
+            Some(QueueFigures { ready, unacknowledged, consumers: consumers.into(), ..named })
+        });
+        objects.queues = counted.collect();
+        objects
+    }
+
+    /// Queues of these shards by virtual host and name: shard, number, and what they are called; and how many more there
+    /// are.
+    fn queues_of(
+        &self,
+        shards: &BTreeMap<u32, GroupView>,
+        prefix: &str,
+        most: usize,
+    ) -> (Vec<(u32, u64, QueueFigures)>, u64) {
+        let found = self.catalogue.read(|catalogue| {
+            let hosts = catalogue.records.virtual_hosts.iter();
+            let queues = hosts.flat_map(|(host, content)| {
+                let from = content.queues.range(prefix.to_owned()..);
+                from.take_while(|(name, _)| name.starts_with(prefix)).map(move |(name, queue)| (host, name, queue))
+            });
+            let mut wanted =
+                queues.filter(|(.., queue)| queue.exclusive.is_none() && shards.contains_key(&queue.shard));
+            let named = wanted.by_ref().take(most).map(|(host, name, queue)| {
+                let log = catalogue.logs.queues.contains_key(&queue.id);
+                let (virtual_host, name) = (host.clone(), name.clone());
+                let named = QueueFigures { virtual_host, name, log, ready: 0, unacknowledged: 0, consumers: 0 };
+                (queue.shard, queue.id, named)
+            });
+            let named = named.collect();
+            (named, wanted.count() as u64)
+        });
+        found.unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_catalogue::Command;
+
+    use crate::{gateway::Only, node::fixture::leader};
+
+    #[tokio::test]
+    async fn a_queue_that_may_go_hides_no_other_one_of_its_shard() {
+        let (node, queue, _) = leader().await;
+        // The last one is in the same of the twelve shards.
+        for number in 1..=12 {
+            node.catalogue.replica.get().unwrap().group.machine().catalogue.apply(Command::DeclareQueue {
+                virtual_host: "/".into(),
+                name: format!("q{number}"),
+                durable: true,
+                auto_delete: false,
+                exclusive: None,
+                mirrors: None,
+            });
+        }
+        let only = Only { if_unused: false, if_empty: true };
+        assert!(node.replicas.get(queue.shard).unwrap().group.machine().close(queue.id, only).is_some());
+        let names: Vec<String> = node.admin.objects("q", 100).queues.into_iter().map(|queue| queue.name).collect();
+        assert_eq!(names, ["q12"]);
+    }
+}

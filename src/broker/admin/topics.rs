@@ -1,0 +1,567 @@
+//! Topics: what the admin API declares, removes and asks of them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    num::NonZeroU32,
+    time::Duration,
+};
+
+use ferrymq_catalogue::{
+    Answer, Catalogue, Command, Denied, MOST_OF_A_TOPIC, Retention, TopicBindingSpec, TopicLogSpec, TopicQueueSpec,
+    TopicSpec,
+};
+use ferrymq_core::{ExchangeKind, LogDeclaration, Refusal};
+use futures::future::{join_all, try_join_all};
+use tokio::time::timeout;
+
+use super::{Admin, topic_names::check_names};
+use crate::{
+    gateway::{Deletion, Only},
+    lifecycle::{Led, ShardView, shard_view},
+    link::QueueCounts,
+    metadata::QueueLocation,
+    refusal::refusal_of,
+};
+
+/// How long a removal waits for a count. Whoever asks waits longer: the topic may have to be made whole after it.
+const COUNTED_WITHIN: Duration = Duration::from_secs(2);
+
+/// A topic, as it is declared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Topic {
+    /// Its virtual host.
+    pub virtual_host: String,
+    /// Its name, and its exchange's.
+    pub name: String,
+    /// Who declares it, for people.
+    pub owner_name: String,
+    /// Who declares it.
+    pub owner_uid: String,
+    /// Take what is there already, where it is what was declared.
+    pub adopt: bool,
+    /// How its exchange routes.
+    pub kind: ExchangeKind,
+    /// Mirrors of its queues.
+    pub mirrors: Option<u8>,
+    /// What is routed to its queues from other exchanges.
+    pub bindings: Vec<Binding>,
+    /// Its queues.
+    pub queues: Vec<QueueInTopic>,
+    /// What it keeps of what is published to it, where it does.
+    pub log: Option<TopicLog>,
+}
+
+/// What a topic keeps of what is published to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TopicLog {
+    /// Logs that share its messages, by their keys. Each is a queue `<topic>-<number>`, counted from 0.
+    pub partitions: NonZeroU32,
+    /// How long and how much of each is kept.
+    pub retention: LogDeclaration,
+}
+
+/// Messages of another exchange that go to a topic's queues.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Binding {
+    /// The exchange.
+    pub source: String,
+    /// The key or pattern.
+    pub routing_key: String,
+}
+
+/// A queue of a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueInTopic {
+    /// Its name.
+    pub name: String,
+    /// The keys or patterns by which it is bound to the topic's exchange.
+    pub routing_keys: Vec<String>,
+}
+
+/// A topic, as it is.
+#[derive(Debug, Clone)]
+pub struct TopicView {
+    /// What was declared last.
+    pub topic: Topic,
+    /// What differs from it, as a sentence; empty where nothing does.
+    pub drift: String,
+    /// Every shard of its queues has a leader, and all of its mirrors.
+    pub replicated: bool,
+    /// The fewest mirrors that one of its queues or partitions has, where those are fewer than it asks for.
+    pub fewer_mirrors: Option<u8>,
+    /// Its queues.
+    pub queues: Vec<QueueView>,
+    /// Its partitions.
+    pub partitions: Vec<QueueView>,
+}
+
+/// A queue, as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QueueView {
+    /// Its name.
+    pub name: String,
+    /// Its messages.
+    pub messages: u64,
+    /// Its consumers.
+    pub consumers: u32,
+    /// The node that leads its shard. Where there is none, its messages and consumers are not known, and count as 0.
+    pub leader: Option<u64>,
+    /// Its shard has no leader, or one whose majority is out of reach.
+    pub waits: bool,
+}
+
+/// Why a topic was not declared or removed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum TopicRefusal {
+    /// What was sent makes no sense, or is more than there is memory for.
+    #[error("{0}")]
+    Invalid(String),
+    /// Another owner has it.
+    #[error("it belongs to {owner}")]
+    Owned {
+        /// Who.
+        owner: String,
+    },
+    /// It is there already, and is something else, or was not to be adopted.
+    #[error("{0}")]
+    Incompatible(String),
+    /// Something that it needs is not there. Where that is an exchange of its bindings, the rest of it is declared.
+    #[error("{0}")]
+    NotFound(String),
+    /// It has messages.
+    #[error("queue '{queue}' has {messages} messages")]
+    NotEmpty {
+        /// The queue.
+        queue: String,
+        /// How many.
+        messages: u64,
+    },
+    /// Not now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Refusal> for TopicRefusal {
+    fn from(refusal: Refusal) -> Self {
+        Self::Unavailable(refusal.to_string())
+    }
+}
+
+impl Admin {
+    pub(crate) async fn declare_topic_as(
+        &self,
+        topic: Topic,
+        moving: &[String],
+        mut seen: Option<u64>,
+    ) -> Result<TopicView, TopicRefusal> {
+        check_names(&topic)?;
+        // What was declared before decides what goes now.
+        self.catalogue.catch_up().await?;
+        let (spec, missing) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(&spec_of(&topic)))?;
+        let log = topic.log.map(log_of);
+        let key = (spec.virtual_host.clone(), spec.name.clone());
+        let (current, kept) = self.catalogue.read(|catalogue| {
+            let same = catalogue.records.topics.get(&key).is_some_and(|record| record.spec == spec);
+            let kept = catalogue.topic_log(&spec);
+            (same && kept == log && catalogue.drift(&spec).is_empty(), kept)
+        })?;
+        if let (Some(kept), None) = (kept, log) {
+            let (name, partitions) = (topic.name.clone(), kept.partitions.get());
+            return Err(topic_refusal(Denied::FewerPartitions { name, partitions }, &topic));
+        }
+        if !current {
+            if let Some(owner) = self.catalogue.read(|catalogue| catalogue.owner_of_missing_queue(&spec))? {
+                return Err(TopicRefusal::Owned { owner });
+            }
+            if let Some(why) = self.catalogue.read(|catalogue| catalogue.adopts_other_retention(&spec, log?))? {
+                return Err(TopicRefusal::Incompatible(why));
+            }
+            if let Some(why) = self.catalogue.read(|catalogue| catalogue.lacks_nodes_for(&spec, log))? {
+                return Err(TopicRefusal::Unavailable(why));
+            }
+            self.delete_left_out(&spec, log, moving, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+            self.declare_spec(spec.clone(), log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+        }
+        if let Some(source) = missing {
+            return Err(TopicRefusal::NotFound(format!(
+                "exchange '{source}' of the topic's bindings is not there; make it, or take the binding out. Until then the \
+                 topic keeps the bindings that it had, and is otherwise as declared"
+            )));
+        }
+        self.topic_view(&spec).await
+    }
+
+    async fn declare_spec(
+        &self,
+        spec: TopicSpec,
+        log: Option<TopicLogSpec>,
+        seen: &mut Option<u64>,
+    ) -> Result<Result<(), Denied>, TopicRefusal> {
+        self.take_room_for(&spec)?;
+        let (topic, empty) = (spec.clone(), Vec::new());
+        let command = match log {
+            Some(log) => Command::DeclareTopicWithLog { topic, empty, log },
+            None => Command::DeclareTopic { topic, empty },
+        };
+        let answer = self.catalogue.propose_as_seen(command, seen).await?;
+        self.topic_room.give_back(&spec);
+        if let Answer::Denied(why) = answer {
+            return Ok(Err(why));
+        }
+        self.create_queues_of(&spec).await.map(Ok).map_err(TopicRefusal::from)
+    }
+
+    /// Deletes queues that an earlier declaration had and this one has not, where they are empty, nobody else has bound
+    /// them, and they are not `moving` to another topic. The others stay, and are nobody's.
+    ///
+    /// All else of the new declaration counts first: it may be refused, and what is published meanwhile needs its queues. Those
+    /// that go are the topic's until then: no other one adopts them, and whoever declares it again finishes what was interrupted.
+    async fn delete_left_out(
+        &self,
+        spec: &TopicSpec,
+        log: Option<TopicLogSpec>,
+        moving: &[String],
+        seen: &mut Option<u64>,
+    ) -> Result<Result<(), Denied>, TopicRefusal> {
+        let left_out = self.catalogue.read(|catalogue| {
+            let names = catalogue.left_out(spec).into_iter();
+            names.filter_map(|name| place_of(catalogue, &spec.virtual_host, &name)).collect::<Vec<_>>()
+        })?;
+        if left_out.is_empty() {
+            return Ok(Ok(()));
+        }
+        let mut both = spec.clone();
+        both.queues.extend(left_out.iter().map(|queue| TopicQueueSpec { name: queue.name.clone(), keys: Vec::new() }));
+        both.queues.truncate(MOST_OF_A_TOPIC);
+        if let Err(why) = self.declare_spec(both, log, seen).await? {
+            return Ok(Err(why));
+        }
+        let counted = self.messages_in(&left_out).await;
+        for queue in left_out {
+            if !moving.contains(&queue.name) && !self.stays(spec, &queue, &counted)? {
+                self.shards.delete_queue(&queue, Only { if_empty: true, if_unused: false }).await?;
+            }
+        }
+        Ok(Ok(()))
+    }
+
+    /// Whether a queue that is taken out of a topic stays: it has messages, or the routing of somebody else rests on it.
+    ///
+    /// Consumers do not keep it: they are told that it goes, and would not be told that nothing leads to it any more.
+    fn stays(&self, spec: &TopicSpec, queue: &QueueLocation, counted: &HashMap<u64, u64>) -> Result<bool, Refusal> {
+        let has_messages = counted.get(&queue.id.get()).is_some_and(|messages| *messages > 0);
+        self.catalogue.read(|catalogue| has_messages || catalogue.is_bound_by_others(spec, queue.id))
+    }
+
+    /// The messages of queues, by their numbers; without those whose leader does not say so in time. By one question to each shard,
+    /// all at a time: each attempt begins anew, and would not get past a question for each queue, or a deletion that is denied.
+    async fn messages_in(&self, queues: &[QueueLocation]) -> HashMap<u64, u64> {
+        let mut asked = Vec::new();
+        for (shard, ids) in by_shard(queues.iter().map(|queue| (queue.shard, queue.id.get()))) {
+            asked.push(async move {
+                // As for a client: a leader that has paused would count the queues, and not delete them.
+                let counts = timeout(COUNTED_WITHIN, self.shards.count(shard, ids.clone(), true)).await;
+                let counts = counts.ok().and_then(Result::ok).unwrap_or_default();
+                ids.into_iter().zip(counts).map(|(id, counts)| (id, counts.messages)).collect::<Vec<_>>()
+            });
+        }
+        let answers = join_all(asked).await;
+        answers.into_iter().flatten().collect()
+    }
+
+    /// By one request to each shard, all at a time. Whoever asks waits some seconds only, and each attempt begins anew: with one
+    /// commit after the other, none would get to what comes behind this.
+    async fn create_queues_of(&self, spec: &TopicSpec) -> Result<(), Refusal> {
+        let mut created = Vec::new();
+        for (shard, queues) in by_shard(self.queues_of_topic(spec)?.iter().map(|queue| (queue.shard, queue.id))) {
+            created.push(async move {
+                // What an earlier attempt has put may wait still, for a leader: no more is to gather behind it.
+                self.shards.until_taken_effect(shard).await?;
+                self.shards.create_in_shard(shard, &queues).await
+            });
+        }
+        try_join_all(created).await.map(|_| ())
+    }
+
+    /// The queues and partitions of a topic that are there.
+    fn queues_of_topic(&self, spec: &TopicSpec) -> Result<Vec<QueueLocation>, Refusal> {
+        self.catalogue.read(|catalogue| {
+            let names = catalogue.own_queues(spec).into_iter().chain(catalogue.own_partitions(spec));
+            names.filter_map(|name| place_of(catalogue, &spec.virtual_host, &name)).collect()
+        })
+    }
+
+    async fn topic_view(&self, spec: &TopicSpec) -> Result<TopicView, TopicRefusal> {
+        let view = self.topic_views(vec![spec.clone()]).await?.pop();
+        view.ok_or_else(|| TopicRefusal::Unavailable("the topic was not looked at".into()))
+    }
+
+    /// Topics as they are. However many they are, each node and each shard is asked once.
+    pub(super) async fn topic_views(&self, specs: Vec<TopicSpec>) -> Result<Vec<TopicView>, TopicRefusal> {
+        let found: Vec<Found> =
+            self.catalogue.read(|catalogue| specs.into_iter().map(|spec| Found::of(catalogue, spec)).collect())?;
+        let by_shard = by_shard(found.iter().flat_map(Found::places).map(|place| (place.shard, place.id)));
+        let reports = self.replicas.gather_reports().await;
+        let led = Led::by_shard(&reports);
+        let shards: BTreeMap<u32, ShardView> = self.catalogue.read(|catalogue| {
+            let placed = by_shard.keys().filter_map(|shard| Some((*shard, catalogue.records.shards.get(shard)?)));
+            placed.map(|(id, record)| (id, shard_view(id, record.placed_on.clone(), led.get(&id)))).collect()
+        })?;
+        let leader = |shard: u32| shards.get(&shard).and_then(|view| view.leader);
+        // One without a leader cannot be counted, and keeps nobody from hearing of the others.
+        let counted = by_shard.iter().filter(|(shard, _)| leader(**shard).is_some()).map(async |(shard, ids)| {
+            let counts = self.shards.count(*shard, ids.clone(), false).await?;
+            Ok::<_, Refusal>(ids.iter().copied().zip(counts).collect::<Vec<_>>())
+        });
+        let counts: HashMap<u64, QueueCounts> = try_join_all(counted).await?.into_iter().flatten().collect();
+        let view = |place: Location| {
+            let QueueCounts { messages, consumers, .. } = counts.get(&place.id).copied().unwrap_or_default();
+            let waits = shards.get(&place.shard).is_none_or(|shard| !shard.is_led(|node| reports.contains_key(&node)));
+            QueueView { name: place.name, messages, consumers, leader: leader(place.shard), waits }
+        };
+        let views = found.into_iter().map(|found| {
+            let replicated = found.places().all(|place| shards.get(&place.shard).is_some_and(ShardView::is_healthy));
+            TopicView {
+                replicated,
+                fewer_mirrors: found.fewer_mirrors,
+                topic: topic_of(found.spec, found.log),
+                drift: found.drift,
+                queues: found.queues.into_iter().map(view).collect(),
+                partitions: found.partitions.into_iter().map(view).collect(),
+            }
+        });
+        Ok(views.collect())
+    }
+
+    pub(crate) async fn remove_topic_of(
+        &self,
+        host: &str,
+        name: &str,
+        owner_uid: &str,
+        delete: bool,
+        only_if_empty: bool,
+        queues: Option<&[String]>,
+    ) -> Result<(), TopicRefusal> {
+        // One that this node has not heard of is not gone: whoever asks lets go of it for good.
+        self.catalogue.catch_up().await?;
+        let key = (host.to_owned(), name.to_owned());
+        let found = self.catalogue.read(|catalogue| {
+            let spec = &catalogue.records.topics.get(&key)?.spec;
+            (spec.owner_uid == owner_uid).then(|| spec.clone())
+        })?;
+        if let Some(spec) = found.filter(|_| delete) {
+            let declared = spec.queues.iter().map(|queue| queue.name.clone());
+            let left_out: BTreeSet<String> =
+                declared.filter(|queue| queues.is_some_and(|wanted| !wanted.contains(queue))).collect();
+            let deleted = self.delete_queues_of(&spec, only_if_empty, &left_out).await;
+            if only_if_empty && deleted.is_err() {
+                self.make_whole(&spec).await?;
+            }
+            deleted?;
+            self.unbind_left_out(&spec, &left_out).await?;
+            // Behind its queues, so that nothing that is published to it goes nowhere while one of them stays.
+            if self.catalogue.read(|catalogue| catalogue.has_own_exchange(&spec))? {
+                let (virtual_host, name) = (host.to_owned(), name.to_owned());
+                self.catalogue.propose(Command::DeleteExchange { virtual_host, name, if_unused: false }).await?;
+            }
+        }
+        // Also where it is not there: its declaration may be held up somewhere, and is refused behind this.
+        let (virtual_host, name, owner_uid) = (host.to_owned(), name.to_owned(), owner_uid.to_owned());
+        match self.catalogue.propose(Command::RemoveTopic { virtual_host, name, owner_uid, delete: false }).await? {
+            Answer::Denied(why) => Err(TopicRefusal::Unavailable(refusal_of(why, host).to_string())),
+            _ => Ok(()),
+        }
+    }
+
+    /// A topic stays: the queues that this removal took, or one that was interrupted, were empty, and are there again.
+    async fn make_whole(&self, spec: &TopicSpec) -> Result<(), TopicRefusal> {
+        // Another removal may have come to its end meanwhile.
+        self.catalogue.catch_up().await?;
+        let mut seen = Some(self.catalogue.applied_index());
+        let key = (spec.virtual_host.clone(), spec.name.clone());
+        let (lacks_some, log) = self.catalogue.read(|catalogue| {
+            let stays = catalogue.records.topics.get(&key).is_some_and(|record| record.spec == *spec);
+            let mut names = spec.queues.iter().map(|queue| queue.name.clone()).chain(catalogue.partitions_of(spec));
+            (stays && names.any(|name| catalogue.queue(&spec.virtual_host, &name).is_none()), catalogue.topic_log(spec))
+        })?;
+        if !lacks_some {
+            return Ok(());
+        }
+        // An exchange that is gone, as one that went with the binding of a deleted queue, would have all of it denied.
+        let (possible, _) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(spec))?;
+        if let Err(why) = self.declare_spec(possible, log, &mut seen).await? {
+            tracing::warn!(topic = spec.name, ?why, "the queues of a topic that stays are not there again");
+        }
+        Ok(())
+    }
+
+    /// Deletes the queues of a topic. Where only those that are empty may go, it begins only if all are. Those that are
+    /// left out may [stay](Self::stays), and hold nothing up by that.
+    async fn delete_queues_of(
+        &self,
+        spec: &TopicSpec,
+        if_empty: bool,
+        left_out: &BTreeSet<String>,
+    ) -> Result<(), TopicRefusal> {
+        let queues = self.queues_of_topic(spec)?;
+        let mut to_count = queues.clone();
+        to_count.retain(|queue| if_empty || left_out.contains(&queue.name));
+        let counted = self.messages_in(&to_count).await;
+        if if_empty {
+            for queue in &queues {
+                let Some(&messages) = counted.get(&queue.id.get()) else {
+                    let why = format!(
+                        "queue '{}' has no leader, or that did not count it within {} s; see that a majority of its brokers run",
+                        queue.name,
+                        COUNTED_WITHIN.as_secs()
+                    );
+                    return Err(TopicRefusal::Unavailable(why));
+                };
+                if messages > 0 && !left_out.contains(&queue.name) {
+                    return Err(TopicRefusal::NotEmpty { queue: queue.name.clone(), messages });
+                }
+            }
+        }
+        for queue in queues {
+            let may_stay = left_out.contains(&queue.name);
+            if may_stay && self.stays(spec, &queue, &counted)? {
+                continue;
+            }
+            // Each may take long. Where the topic was given up meanwhile, the rest may be the next one's.
+            if !self.catalogue.read(|catalogue| catalogue.has_topic(spec))? {
+                break;
+            }
+            let deletion =
+                self.shards.delete_queue(&queue, Only { if_empty: if_empty || may_stay, if_unused: false }).await?;
+            if !may_stay && let Deletion::NotEmpty { messages } = deletion {
+                // Somebody was quicker.
+                return Err(TopicRefusal::NotEmpty { queue: queue.name, messages });
+            }
+        }
+        Ok(())
+    }
+
+    /// Queues that stay when their topic goes get no more of what it had bound them to: nobody would ever take that away.
+    async fn unbind_left_out(&self, spec: &TopicSpec, left_out: &BTreeSet<String>) -> Result<(), Refusal> {
+        for binding in self.catalogue.read(|catalogue| catalogue.bindings_from_others(spec, left_out))? {
+            if !self.catalogue.read(|catalogue| catalogue.has_topic(spec))? {
+                break;
+            }
+            // Denied only where the queue or the exchange is gone, and the binding with it.
+            self.catalogue.propose(Command::Unbind { virtual_host: spec.virtual_host.clone(), binding }).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The queues of each shard, in the order in which they come.
+fn by_shard<Id>(queues: impl Iterator<Item = (u32, Id)>) -> BTreeMap<u32, Vec<Id>> {
+    let mut by_shard: BTreeMap<u32, Vec<Id>> = BTreeMap::new();
+    for (shard, id) in queues {
+        by_shard.entry(shard).or_default().push(id);
+    }
+    by_shard
+}
+
+fn place_of(catalogue: &Catalogue, host: &str, name: &str) -> Option<QueueLocation> {
+    QueueLocation::of(host, name, catalogue.queue(host, name)?)
+}
+
+/// A topic, as the catalogue has it.
+struct Found {
+    spec: TopicSpec,
+    log: Option<TopicLogSpec>,
+    drift: String,
+    fewer_mirrors: Option<u8>,
+    queues: Vec<Location>,
+    partitions: Vec<Location>,
+}
+
+/// Where a queue is.
+struct Location {
+    name: String,
+    id: u64,
+    shard: u32,
+}
+
+impl Found {
+    fn of(catalogue: &Catalogue, spec: TopicSpec) -> Self {
+        let place = |name: String| {
+            let record = catalogue.queue(&spec.virtual_host, &name)?;
+            Some(Location { id: record.id, shard: record.shard, name })
+        };
+        let queues: Vec<Location> = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
+        let partitions: Vec<Location> = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
+        let fewer_mirrors = catalogue.fewer_mirrors(&spec, queues.iter().chain(&partitions).map(|place| place.shard));
+        Self { log: catalogue.topic_log(&spec), drift: catalogue.drift(&spec), fewer_mirrors, queues, partitions, spec }
+    }
+
+    fn places(&self) -> impl Iterator<Item = &Location> {
+        self.queues.iter().chain(&self.partitions)
+    }
+}
+
+fn topic_refusal(why: Denied, topic: &Topic) -> TopicRefusal {
+    match why {
+        Denied::Owned { owner } => TopicRefusal::Owned { owner },
+        Denied::NotAdopted { name, .. } => TopicRefusal::Incompatible(format!(
+            "'{name}' is there already, and the topic's adoption is Refuse; set that to AdoptIfCompatible once, or \
+             remove '{name}', which deletes its bindings, and a queue's messages"
+        )),
+        why @ (Denied::Inequivalent { .. } | Denied::Locked { .. } | Denied::FewerPartitions { .. }) => {
+            TopicRefusal::Incompatible(refusal_of(why, &topic.virtual_host).to_string())
+        }
+        why @ Denied::NotFound { .. } => TopicRefusal::NotFound(refusal_of(why, &topic.virtual_host).to_string()),
+        why => TopicRefusal::Unavailable(refusal_of(why, &topic.virtual_host).to_string()),
+    }
+}
+
+fn spec_of(topic: &Topic) -> TopicSpec {
+    let topic = topic.clone();
+    TopicSpec {
+        virtual_host: topic.virtual_host,
+        name: topic.name,
+        owner_name: topic.owner_name,
+        owner_uid: topic.owner_uid,
+        adopt: topic.adopt,
+        kind: topic.kind,
+        mirrors: topic.mirrors,
+        bindings: topic
+            .bindings
+            .into_iter()
+            .map(|binding| TopicBindingSpec { source: binding.source, key: binding.routing_key })
+            .collect(),
+        queues: topic
+            .queues
+            .into_iter()
+            .map(|queue| TopicQueueSpec { name: queue.name, keys: queue.routing_keys })
+            .collect(),
+    }
+}
+
+fn log_of(log: TopicLog) -> TopicLogSpec {
+    TopicLogSpec { partitions: log.partitions, retention: Retention::of(log.retention) }
+}
+
+fn topic_of(spec: TopicSpec, log: Option<TopicLogSpec>) -> Topic {
+    Topic {
+        virtual_host: spec.virtual_host,
+        name: spec.name,
+        owner_name: spec.owner_name,
+        owner_uid: spec.owner_uid,
+        adopt: spec.adopt,
+        kind: spec.kind,
+        mirrors: spec.mirrors,
+        bindings: spec
+            .bindings
+            .into_iter()
+            .map(|binding| Binding { source: binding.source, routing_key: binding.key })
+            .collect(),
+        queues: spec
+            .queues
+            .into_iter()
+            .map(|queue| QueueInTopic { name: queue.name, routing_keys: queue.keys })
+            .collect(),
+        log: log.map(|log| TopicLog { partitions: log.partitions, retention: log.retention.declaration() }),
+    }
+}

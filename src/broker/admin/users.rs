@@ -1,0 +1,266 @@
+//! Users as the admin API declares them.
+
+use std::{collections::BTreeSet, num::NonZeroUsize, ops::Bound};
+
+use ferrymq_catalogue::{Answer, Command, Denied, PermissionRecord, UserRecord, UserSpec, rights::Pattern};
+use ferrymq_core::{Refusal, VirtualHostName};
+
+use super::Admin;
+use crate::refusal::refusal_of;
+
+/// The most bytes of a user's name, and of a password.
+const MOST_BYTES: usize = 255;
+/// The most virtual hosts that a user may have permissions on.
+const MOST_PERMISSIONS: usize = 64;
+/// Bytes of permissions with which a part of the list of users ends: 256 of the largest users would be 50 MB.
+const PART_BYTES: usize = 512 << 10;
+
+/// A user, as it is declared.
+#[derive(Clone, PartialEq, Eq)]
+pub struct User {
+    /// Its name.
+    pub name: String,
+    /// Who declares it, for people.
+    pub owner_name: String,
+    /// Who declares it.
+    pub owner_uid: String,
+    /// Its password; kept only as a hash.
+    pub password: String,
+    /// What its owner calls this state of the password: where it is the one that is kept, the password is not looked at.
+    pub password_version: String,
+    /// What it may do; nothing where there is none.
+    pub permissions: Vec<UserPermission>,
+}
+
+/// What a user may do on a virtual host: regular expressions for the names of exchanges and queues; an empty one matches none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UserPermission {
+    /// The virtual host.
+    pub virtual_host: String,
+    /// What it may make and delete.
+    pub configure: String,
+    /// What it may publish to, and bind.
+    pub write: String,
+    /// What it may consume from, and bind queues to.
+    pub read: String,
+}
+
+/// A user, as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UserView {
+    /// Its name.
+    pub name: String,
+    /// What was declared; none of a user that the cluster was formed with, which may do everything.
+    pub declared: Option<UserDeclared>,
+}
+
+/// What was declared of a user.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UserDeclared {
+    /// Who declared it, for people; empty where it is nobody's any more.
+    pub owner_name: String,
+    /// Who declared it.
+    pub owner_uid: String,
+    /// What its owner called its password; empty where nobody may log in as this user until somebody declares it.
+    pub password_version: String,
+    /// What it may do.
+    pub permissions: Vec<UserPermission>,
+}
+
+/// Why a user was not declared or removed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum UserRefusal {
+    /// What was sent makes no sense.
+    #[error("{0}")]
+    Invalid(String),
+    /// Another owner has it.
+    #[error("it belongs to {owner}")]
+    Owned {
+        /// Who.
+        owner: String,
+    },
+    /// The cluster was formed with it.
+    #[error("user '{name}' belongs to the cluster itself, and may do everything; give this one another name")]
+    OfCluster {
+        /// The user.
+        name: String,
+    },
+    /// A virtual host that it names is not there.
+    #[error("there is no virtual host '{name}'")]
+    NoVirtualHost {
+        /// The virtual host.
+        name: String,
+    },
+    /// Not now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Refusal> for UserRefusal {
+    fn from(refusal: Refusal) -> Self {
+        Self::Unavailable(refusal.to_string())
+    }
+}
+
+impl From<Denied> for UserRefusal {
+    fn from(why: Denied) -> Self {
+        match why {
+            Denied::Owned { owner } => Self::Owned { owner },
+            Denied::UserOfCluster { name } => Self::OfCluster { name },
+            Denied::NotFound { name, .. } => Self::NoVirtualHost { name },
+            why => Self::Unavailable(refusal_of(why, "/").to_string()),
+        }
+    }
+}
+
+impl Admin {
+    pub(crate) async fn declare_user_as(&self, user: User, mut seen: Option<u64>) -> Result<UserView, UserRefusal> {
+        check(&user)?;
+        let password = user.password.clone();
+        let spec = spec_of(user);
+        // Where this copy is behind, it may be what was declared before the last time.
+        self.catalogue.catch_up().await?;
+        let kept = self.catalogue.read(|catalogue| catalogue.declared_user(&spec.name).cloned())?;
+        if kept.as_ref() != Some(&spec) {
+            let same = kept.is_some_and(|kept| kept.password_version == spec.password_version);
+            let password_hash = match same {
+                true => None,
+                false => {
+                    let hashed = self.sessions.passwords.hash(password).await;
+                    Some(hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?)
+                }
+            };
+            let command = Command::DeclareUser { user: spec.clone(), password_hash };
+            if let Answer::Denied(why) = self.catalogue.propose_as_seen(command, &mut seen).await? {
+                return Err(why.into());
+            }
+        }
+        Ok(UserView { name: spec.name.clone(), declared: Some(declared(&spec)) })
+    }
+
+    pub(crate) async fn user_views(
+        &self,
+        after: Option<&str>,
+        limit: Option<NonZeroUsize>,
+    ) -> Result<(Vec<UserView>, bool), UserRefusal> {
+        // Who finds a user missing, or with an earlier password, declares it: perhaps with a password that was replaced.
+        self.catalogue.catch_up_unless_cut_off().await?;
+        let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let part = self.catalogue.read(|catalogue| {
+            let (mut views, mut bytes) = (Vec::new(), 0_usize);
+            for (name, _) in catalogue.records.users.range::<str, _>((begin, Bound::Unbounded)) {
+                if limit.is_some_and(|limit| views.len() >= limit.get() || bytes >= PART_BYTES) {
+                    return (views, true);
+                }
+                let spec = catalogue.declared_user(name);
+                for it in spec.into_iter().flat_map(|spec| &spec.permissions) {
+                    bytes += it.virtual_host.len() + it.configure.len() + it.write.len() + it.read.len();
+                }
+                views.push(UserView { name: name.clone(), declared: spec.map(declared) });
+            }
+            (views, false)
+        })?;
+        Ok(part)
+    }
+
+    pub(crate) async fn remove_user_of(&self, name: &str, owner_uid: &str, delete: bool) -> Result<(), UserRefusal> {
+        let (name, owner_uid) = (name.to_owned(), owner_uid.to_owned());
+        match self.catalogue.propose(Command::RemoveUser { name, owner_uid, delete }).await? {
+            Answer::Denied(why) => Err(why.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes the user that may do everything, or gives it a new password. The one before it goes, and so do its sessions: whoever
+    /// was to lose his rights has none left. Gives its stamp.
+    pub(crate) async fn put_user(
+        &self,
+        name: String,
+        password: String,
+        loopback_only: bool,
+        mut seen: Option<u64>,
+    ) -> Result<String, UserRefusal> {
+        let hashed = self.sessions.passwords.hash(password).await;
+        let password_hash = hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?;
+        let user = UserRecord { password_hash, loopback_only };
+        let stamp = user.stamp();
+        let command = Command::PutUser { name: name.clone(), user };
+        if let Answer::Denied(why) = self.catalogue.propose_as_seen(command, &mut seen).await? {
+            return Err(why.into());
+        }
+        if self.catalogue.read(|catalogue| catalogue.has_more_users_than(&name))?
+            && let Answer::Denied(why) =
+                self.catalogue.propose_as_seen(Command::KeepOnlyUser { name }, &mut seen).await?
+        {
+            return Err(why.into());
+        }
+        Ok(stamp)
+    }
+}
+
+fn check(user: &User) -> Result<(), UserRefusal> {
+    let name = &user.name;
+    let invalid = |why: String| Err(UserRefusal::Invalid(format!("user '{name}': {why}")));
+    if name.is_empty() || name.len() > MOST_BYTES || name.bytes().any(|byte| byte.is_ascii_control()) {
+        return invalid(format!("a name has 1 to {MOST_BYTES} bytes, and no control characters"));
+    }
+    if user.owner_uid.is_empty() || user.password_version.is_empty() {
+        return invalid("its owner and the version of its password are needed".to_owned());
+    }
+    if user.password.is_empty() || user.password.len() > MOST_BYTES {
+        return invalid(format!("a password has 1 to {MOST_BYTES} bytes"));
+    }
+    if user.permissions.len() > MOST_PERMISSIONS {
+        return invalid(format!("at most {MOST_PERMISSIONS} virtual hosts are allowed"));
+    }
+    let mut hosts = BTreeSet::new();
+    for permission in &user.permissions {
+        let host = &permission.virtual_host;
+        if let Err(error) = VirtualHostName::new(host.clone()) {
+            return invalid(format!("virtual host '{host}': {error}"));
+        }
+        if !hosts.insert(host) {
+            return invalid(format!("virtual host '{host}' is there twice"));
+        }
+        let expressions =
+            [("configure", &permission.configure), ("write", &permission.write), ("read", &permission.read)];
+        for (what, expression) in expressions {
+            if let Err(error) = Pattern::new(expression) {
+                let shown: String = expression.chars().take(80).collect();
+                return invalid(format!("'{shown}', {what} on '{host}', is no regular expression: {error}"));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn spec_of(user: User) -> UserSpec {
+    let permission = |permission: UserPermission| PermissionRecord {
+        virtual_host: permission.virtual_host,
+        configure: permission.configure,
+        write: permission.write,
+        read: permission.read,
+    };
+    UserSpec {
+        name: user.name,
+        owner_name: user.owner_name,
+        owner_uid: user.owner_uid,
+        password_version: user.password_version,
+        permissions: user.permissions.into_iter().map(permission).collect(),
+    }
+}
+
+fn declared(spec: &UserSpec) -> UserDeclared {
+    let permission = |permission: &PermissionRecord| UserPermission {
+        virtual_host: permission.virtual_host.clone(),
+        configure: permission.configure.clone(),
+        write: permission.write.clone(),
+        read: permission.read.clone(),
+    };
+    UserDeclared {
+        owner_name: spec.owner_name.clone(),
+        owner_uid: spec.owner_uid.clone(),
+        password_version: spec.password_version.clone(),
+        permissions: spec.permissions.iter().map(permission).collect(),
+    }
+}

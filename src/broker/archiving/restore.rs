@@ -1,0 +1,388 @@
+//! A shard of a new cluster, made of what an archive has.
+
+mod overdue;
+mod progress;
+mod room;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::identity,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, StateDigest};
+use ferrymq_catalogue::{Catalogue, Command, ShardSource};
+use ferrymq_queue::only_published;
+use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
+use futures::StreamExt as _;
+use tokio::time::{Instant, sleep};
+
+use self::progress::Progress;
+use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore};
+use crate::{shard::Replica, timeouts::PATIENCE};
+
+pub(crate) use self::overdue::is_only_overdue;
+
+/// How long after a failure it is tried again.
+const AGAIN: Duration = Duration::from_secs(5);
+/// How long a node may be away before others restore what it was to. What it has done by then is done once more.
+const AWAY_FOR: Duration = Duration::from_secs(120);
+
+/// A shard is not restored.
+#[derive(Debug, thiserror::Error)]
+enum RestoreError {
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
+    Refill(#[from] RefillError),
+    #[error(
+        "shard {shard} is not as it was backed up: after entry {index} the digest of its state is {now}, and was {then}"
+    )]
+    Different { shard: u32, index: u64, now: String, then: String },
+    #[error("base {id} of shard {shard} is left out, as some of it is damaged or missing")]
+    WithoutBase { shard: u32, id: String },
+    #[error("all of the log of shard {shard} from entry {from} on is left out")]
+    WithoutRest { shard: u32, from: u64 },
+    #[error("the state of the shard cannot be read: {0}")]
+    Read(#[from] std::io::Error),
+    #[error("{0}")]
+    Open(String),
+    #[error("this broker was not told where the archive is: the cluster has no spec.restoreFrom")]
+    NoSource,
+}
+
+impl RestoreError {
+    /// What was in the archive is not there as it was written: trying again does not help.
+    fn is_lost(&self) -> bool {
+        match self {
+            Self::Replay(ReplayError::Hole { .. })
+            | Self::Different { .. }
+            | Self::WithoutBase { .. }
+            | Self::WithoutRest { .. } => true,
+            Self::Replay(ReplayError::Archive(error)) | Self::Archive(error) => error.is_lost(),
+            Self::Refill(_) | Self::Read(_) | Self::Open(_) | Self::NoSource => false,
+        }
+    }
+}
+
+impl Backups {
+    /// Makes a shard of what the archive has, and tries until that has happened.
+    pub(crate) fn restore_shard(self: &Arc<Self>, replica: &Arc<Replica>, source: ShardSource, allow_partial: bool) {
+        let this = self.clone();
+        let (shard, replica) = (replica.group.id(), replica.clone());
+        self.local.spawn(async move {
+            // With members it was done before this node was started again: what the catalogue has of it is what it lacks.
+            let mut done = !replica.group.view().voters.is_empty();
+            let mut progress = Progress::default();
+            // Else the catalogue may have a problem from before that start, which this node's copy need not show yet.
+            progress.ended(replica.group.refilled_to(), true);
+            loop {
+                // Not again once all is taken and told: a shard that has got its members meanwhile would seem to lack nothing.
+                let restored = if done {
+                    None
+                } else {
+                    Some(this.try_restore(&replica, &source, allow_partial, &mut progress).await)
+                };
+                // Others may make it, as another shard, where this node was away for long. Or it is restored, and this
+                // node had not heard of that yet when it was started again.
+                let is_over = this.catalogue.read(|it| it.is_lost(shard) || it.source_of(shard).is_none());
+                if this.local.is_stopping() || matches!(is_over, Ok(true)) {
+                    // That it did not get further is no matter of the archive.
+                    return;
+                }
+                if let Some(restored) = restored {
+                    done = restored.is_ok();
+                    if matches!(restored, Err(RestoreError::Refill(_))) {
+                        progress.forget_base();
+                    }
+                    let problem = restored.map_or_else(|error| error.to_string(), |left_out| left_out.join("; "));
+                    progress.ended(replica.group.refilled_to(), !problem.is_empty());
+                    if is_only_overdue(&problem) {
+                        tracing::warn!(shard, problem, "the shard has messages that are past their retention");
+                    } else if !problem.is_empty() {
+                        tracing::warn!(shard, problem, done, "not all of the shard is restored");
+                    }
+                    // Also where there is none: one that stayed in the catalogue would be listed as missing.
+                    if let Err(error) = this.catalogue.propose(Command::RestoreProblem { shard, problem }).await {
+                        tracing::debug!(shard, %error, "what is the matter with restoring the shard was not told");
+                        // Once the shard is led, nobody looks again what it lacks.
+                        done = false;
+                    }
+                }
+                // It may have been done before this node was started again.
+                let is_led = !replica.group.view().voters.is_empty();
+                if done && (is_led || this.begin_restored(&replica).await) {
+                    tracing::info!(shard, entries = replica.group.refilled_to(), "the shard is restored");
+                    return;
+                }
+                sleep(AGAIN).await;
+            }
+        });
+    }
+
+    /// Lets a shard begin that has all that the archive has; gives whether it does.
+    async fn begin_restored(&self, replica: &Replica) -> bool {
+        // The other cluster may have gone further. The links to the other nodes may be just about to open.
+        self.catalogue.skip_offsets(replica.group.id(), PATIENCE).await.is_ok()
+            && replica.group.refilled(BTreeSet::from([self.local.id()])).await.is_ok()
+    }
+
+    /// Has others restore what nodes were to that have been away for long, where this node leads the catalogue: no client is let in
+    /// before all is there.
+    pub(crate) async fn restore_without(&self, away_since: &mut BTreeMap<NodeId, Instant>) {
+        if !matches!(self.catalogue.read(Catalogue::is_restoring), Ok(true)) || !self.catalogue.leads_a_majority().await
+        {
+            return away_since.clear();
+        }
+        let peers = self.peers.links.peers().into_iter().filter(|(_, peer)| !peer.is_reachable());
+        let now: BTreeSet<NodeId> = peers.map(|(node, _)| node).collect();
+        away_since.retain(|node, _| now.contains(node));
+        for node in now {
+            away_since.entry(node).or_insert_with(Instant::now);
+        }
+        let away = away_since.iter().filter(|(_, since)| since.elapsed() >= AWAY_FOR).map(|(node, _)| *node);
+        let away: BTreeSet<NodeId> = away.collect();
+        if away.is_empty() {
+            return;
+        }
+        let found =
+            self.catalogue.read(|catalogue| (catalogue.has_places_to_give(&away), catalogue.made_only_by(&away)));
+        let Ok((gives_places, mut anew)) = found else { return };
+        // One that it made may be led by another already.
+        anew.retain(|shard| !self.peers.leaders.of(*shard).is_some_and(|leader| self.peers.reaches(leader)));
+        if !gives_places && anew.is_empty() {
+            return;
+        }
+        tracing::warn!(?away, ?anew, "others restore what brokers were to that have been away for long");
+        if let Err(error) = self.catalogue.propose(Command::RestoreWithout { away, anew }).await {
+            tracing::debug!(%error, "what brokers were to restore that are away is not given to others yet");
+        }
+    }
+
+    /// Takes all that the archive has of a shard; gives what is left out, or is about to go.
+    async fn try_restore(
+        &self,
+        replica: &Replica,
+        source: &ShardSource,
+        allow_partial: bool,
+        progress: &mut Progress,
+    ) -> Result<Vec<String>, RestoreError> {
+        let opener = self.local.settings.restore_from.as_ref().ok_or(RestoreError::NoSource)?;
+        let folder = self.catalogue.read(|catalogue| catalogue.restoration.as_ref().map(|it| it.cluster.clone()));
+        let folder = folder.ok().flatten().ok_or(RestoreError::NoSource)?;
+        let archive = &opener.open().await.map_err(RestoreError::Open)?.of(&folder);
+        let group = &replica.group;
+        if !group.view().voters.is_empty() {
+            return Ok(Vec::new());
+        }
+        group.resume_refill().await?;
+        let mut left_out = Vec::new();
+        let mut leave_out = |error: RestoreError| {
+            if !allow_partial || !error.is_lost() {
+                return Err(error);
+            }
+            left_out.push(error.to_string());
+            Ok(())
+        };
+        let (whole, cut) = source.split();
+        let mut from = whole.clone();
+        let replay = loop {
+            let mut replay = Replay::open(archive, &from).await.map_err(RestoreError::from);
+            if let Ok(Replay { base: Some(base), .. }) = &replay
+                && group.refilled_to() == 0
+                && let Err(error) = self.restore_base(archive, replica, base, progress).await
+            {
+                replay = Err(error);
+            }
+            match replay {
+                // An earlier attempt went on without this one, and may have ended before it said so.
+                Ok(Replay { base: Some(base), .. }) if base.index >= group.refilled_to() => {
+                    if allow_partial {
+                        leave_out(RestoreError::WithoutBase { shard: base.group, id: base.id })?;
+                    }
+                }
+                Ok(replay) => break replay,
+                Err(error) if from.base.is_none() => return Err(error),
+                Err(error) => leave_out(error)?,
+            }
+            from.base = base_before(archive, &from).await?;
+            // Also where this attempt has taken nothing: one before the last start may have.
+            if group.refilled_to() == 0 && !from.base.as_deref().is_some_and(|id| progress.has_begun(id)) {
+                progress.forget_base();
+                group.abandon_base().await?;
+            }
+        };
+        let mut lacks_rest = false;
+        if let Err(error) = self.restore_log(replica, &replay, identity, progress).await {
+            leave_out(error)?;
+            lacks_rest = true;
+        }
+        // Where an earlier attempt went on behind the cut, that one has compared.
+        let is_past_cut = cut.is_some_and(|cut| group.refilled_to().saturating_sub(1) > cut);
+        // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
+        if let Some(then) = whole.digest.filter(|_| group.refilled_to() > 0 && !is_past_cut) {
+            let (shard, (index, now)) = (group.id(), digest(group, || ()).await?);
+            if StateDigest::differ(&then, &now) {
+                leave_out(RestoreError::Different { shard, index, now, then })?;
+                // Nothing is taken behind a state that differs: the next attempt could not tell that any more.
+                lacks_rest |= cut.is_some();
+            }
+        }
+        if cut.is_some() && !lacks_rest {
+            let taken = match Replay::open(archive, &ShardSource { upto: source.upto, ..from }).await {
+                Ok(replay) => self.restore_log(replica, &replay, only_published, progress).await,
+                Err(error) => Err(error.into()),
+            };
+            lacks_rest = taken.is_err();
+            taken.or_else(&mut leave_out)?;
+        }
+        if lacks_rest {
+            leave_out(RestoreError::WithoutRest { shard: source.group, from: group.refilled_to() })?;
+        }
+        // Last: see `is_only_overdue`.
+        left_out.extend(self.overdue_in(replica));
+        Ok(left_out)
+    }
+
+    /// Takes the entries of a log that the replica lacks, with what is `kept` of each command.
+    async fn restore_log(
+        &self,
+        replica: &Replica,
+        replay: &Replay,
+        kept: fn(Bytes) -> Bytes,
+        progress: &mut Progress,
+    ) -> Result<(), RestoreError> {
+        let mut parts = replay.parts(replica.group.refilled_to());
+        let mut has_waited = false;
+        while let Some(part) = parts.next().await {
+            let entries = committed(part?, kept);
+            // One part with entries is taken after each wait, though other shards may have taken the room by then.
+            let may_wait = !has_waited && !entries.entries.is_empty();
+            if may_wait && progress.room.awaited(self.local.store.cleaned_for_room()).is_some() {
+                // It is read again then: reads that are begun ahead would run out of time, and keep their turns at a directory.
+                parts = replay.parts(entries.first);
+                drop(entries);
+                progress.room.wait(|| self.local.store.cleaned_for_room()).await;
+                has_waited = true;
+                continue;
+            }
+            has_waited &= entries.entries.is_empty();
+            replica.group.refill(entries).await?;
+            self.got_on(replica, 0, progress).await;
+        }
+        Ok(())
+    }
+
+    /// Takes a base, from the part on that an earlier attempt could not read.
+    async fn restore_base(
+        &self,
+        archive: &Archive,
+        replica: &Replica,
+        base: &Base,
+        progress: &mut Progress,
+    ) -> Result<(), RestoreError> {
+        let group = &replica.group;
+        let (next, mut at) = progress.resume(base);
+        if next == 0 {
+            group.begin_base().await?;
+        }
+        let parts = base.entry_parts.saturating_add(base.state_parts);
+        for number in next..parts {
+            // The logs of other shards may have filled the disk.
+            progress.room.wait(|| self.local.store.cleaned_for_room()).await;
+            if number < base.entry_parts {
+                let entries = read_to_restore(|| archive.base_entries(base, number)).await?;
+                group.base_entries(entries).await?;
+            } else {
+                let part = read_to_restore(|| archive.base_state(base, number)).await?;
+                let length = part.len() as u64;
+                group.base_state((base.term, base.index), at, part, number + 1 == parts).await?;
+                at += length;
+            }
+            progress.took(number + 1, at);
+            self.got_on(replica, number + 1, progress).await;
+        }
+        Ok(())
+    }
+
+    /// Clears the problem of an earlier attempt once this one is past it, with so many parts of a base. The rest may take hours,
+    /// and whoever watches gives up where a problem stays.
+    async fn got_on(&self, replica: &Replica, parts: u32, progress: &mut Progress) {
+        if !progress.gets_past_problem(replica.group.refilled_to(), parts) {
+            return;
+        }
+        let shard = replica.group.id();
+        if let Err(error) = self.catalogue.propose(Command::RestoreProblem { shard, problem: String::new() }).await {
+            tracing::debug!(shard, %error, "that the restore of the shard goes on was not told");
+        } else {
+            progress.problem_is_cleared();
+        }
+    }
+}
+
+fn committed(part: LogPart, kept: fn(Bytes) -> Bytes) -> Committed {
+    let entry = |Entry { term, time, command }: Entry| LogEntry { term, time, command: command.map(kept) };
+    Committed {
+        first: part.first,
+        term_before: part.term_before,
+        entries: part.entries.into_iter().map(entry).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_archive::{Destination, Place};
+    use ferrymq_catalogue::Upto;
+    use ferrymq_testkit::SimulatedDisk;
+    use tempfile::TempDir;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::node::fixture::{leader_with, settings, until};
+
+    #[tokio::test]
+    async fn a_log_is_not_replayed_into_the_last_room_of_a_disk_while_that_is_to_be_cleaned() {
+        let (disk, directory) = (SimulatedDisk::new(1), TempDir::new().unwrap());
+        let (node, queue, _) = leader_with(settings(&disk)).await;
+        let (other, shard) = (node.replicas.get(queue.shard).unwrap().group.clone(), queue.shard + 1);
+        node.lifecycle.open_replica(shard, None).await.unwrap();
+        let replica = node.replicas.get(shard).unwrap();
+        let place = Place::Directory { path: directory.path().to_owned() };
+        let archive = Archive::new(Destination::open(place).unwrap(), "shop/orders/1", None);
+        let entries = [0, 1, 1].map(|term| Entry { term, time: 0, command: None }).to_vec();
+        archive.put_log(LogPart { group: shard, first: 0, term_before: 0, entries }).await.unwrap();
+        let source = ShardSource { group: shard, base: None, upto: Upto::Latest, digest: None };
+        let replay = Replay::open(&archive, &source).await.unwrap();
+
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until(|| node.local.store.is_short_of_space()).await;
+        assert_eq!(node.local.store.cleaned_for_room(), None, "no wait would make room");
+        disk.set_capacity(None);
+        for _ in 0..24 {
+            // No queue needs any of it.
+            other.propose(Bytes::from(vec![0xff_u8; 200 << 10])).await.unwrap().applied().await.unwrap();
+        }
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until(|| node.local.store.cleaned_for_room().is_some()).await;
+
+        let mut progress = Progress::default();
+        let meanwhile = async {
+            // Many times what it takes to replay that log.
+            for _ in 0..20 {
+                archive.log_part(shard, 0).await.unwrap();
+                other.propose(Bytes::from_static(&[0xff])).await.unwrap().applied().await.unwrap();
+            }
+            assert_eq!(replica.group.refilled_to(), 0);
+            disk.set_capacity(None);
+        };
+        let both =
+            futures::future::join(node.backups.restore_log(&replica, &replay, identity, &mut progress), meanwhile);
+        let (restored, ()) = timeout(Duration::from_secs(30), both).await.unwrap();
+        restored.unwrap();
+        assert_eq!(replica.group.refilled_to(), 3);
+    }
+}

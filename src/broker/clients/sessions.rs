@@ -1,0 +1,187 @@
+//! Sessions open, hear of alarms, and close.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use ferrymq_catalogue::Owner;
+use ferrymq_core::{Event, EventSender, Memory};
+
+use super::{
+    left_behind::LeftBehind, log_keys::LogKeys, owned::Owned, pacing::Additions, passwords::Passwords,
+    remote_reads::RemoteReads,
+};
+use crate::{
+    access::Access,
+    gateway::{Left, SETTLED_TOGETHER, ShardClient},
+    link::{Notice, Peers, Shortage},
+    local::LocalNode,
+    metadata::{CatalogueClient, QueueLocation},
+    shard::Replicas,
+};
+
+/// The part of a node's memory beyond which clients make no more bindings: one of so many.
+const FOR_BINDINGS: u64 = 4;
+/// The part beyond which clients make no more exchanges and queues. It is not that of bindings: who may only bind would keep
+/// all others from declaring a queue.
+const FOR_NAMED: u64 = 4;
+
+/// The sessions of this node's clients, and what they share.
+pub(crate) struct Sessions {
+    pub(crate) local: Arc<LocalNode>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) catalogue: Arc<CatalogueClient>,
+    pub(crate) shards: Arc<ShardClient>,
+    pub(crate) replicas: Arc<Replicas>,
+    open: Mutex<HashMap<u64, OpenSession>>,
+    next_session: AtomicU64,
+    pub(crate) passwords: Passwords,
+    /// Held while alarms are checked and sessions notified, so that they hear of changes in order.
+    updating_blocked: Mutex<()>,
+    pub(crate) additions: Additions,
+    /// What there is for bindings. Taken of it are those on their way to the catalogue, which counts the others.
+    pub(crate) memory_of_bindings: Memory,
+    /// The same for exchanges and queues.
+    pub(crate) memory_of_named: Memory,
+    /// Held while queues are deleted that sessions left behind.
+    pub(super) deleting_left: tokio::sync::Mutex<()>,
+    pub(crate) remote_reads: RemoteReads,
+    pub(super) left_behind: LeftBehind,
+    pub(super) log_keys: LogKeys,
+}
+
+/// A session of this node.
+pub(crate) struct OpenSession {
+    pub(crate) user: Arc<str>,
+    /// The user's number, where it was declared.
+    pub(crate) number: Option<u64>,
+    pub(crate) events: EventSender,
+    pub(crate) owned: Owned,
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        peers: &Arc<Peers>,
+        catalogue: &Arc<CatalogueClient>,
+        shards: &Arc<ShardClient>,
+        replicas: &Arc<Replicas>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            local: local.clone(),
+            peers: peers.clone(),
+            catalogue: catalogue.clone(),
+            shards: shards.clone(),
+            replicas: replicas.clone(),
+            open: Mutex::default(),
+            next_session: AtomicU64::new(1),
+            passwords: Passwords::default(),
+            updating_blocked: Mutex::default(),
+            additions: Additions::default(),
+            memory_of_bindings: Memory::new(local.settings.memory_high_water / FOR_BINDINGS),
+            memory_of_named: Memory::new(local.settings.memory_high_water / FOR_NAMED),
+            deleting_left: tokio::sync::Mutex::default(),
+            remote_reads: RemoteReads::new(),
+            left_behind: LeftBehind::default(),
+            log_keys: LogKeys::default(),
+        })
+    }
+
+    pub(crate) fn all(&self) -> MutexGuard<'_, HashMap<u64, OpenSession>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A session begins, and is told where publishers wait.
+    pub(crate) fn add(&self, number: u64, access: &Access, events: EventSender) {
+        // Under the lock: it is told of the end later than of this.
+        let mut sessions = self.all();
+        if let Some(reason) = &*self.shards.blocked.borrow() {
+            // The receiver is its own.
+            let _ = events.send(Event::Blocked(reason.clone()));
+        }
+        let (user, owned) = (access.user().clone(), BTreeMap::new());
+        sessions.insert(number, OpenSession { user, number: access.number(), events, owned });
+    }
+
+    pub(crate) fn next_session(&self) -> u64 {
+        self.next_session.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Tells every session.
+    pub(crate) fn notify_sessions(&self, event: impl Fn() -> Event) {
+        for session in self.all().values() {
+            // A session may be going.
+            let _ = session.events.send(event());
+        }
+    }
+
+    /// A session is gone: its consumers go, what it holds goes back, its queues are deleted.
+    pub(crate) fn close(self: &Arc<Self>, owner: Owner) {
+        let held = self.shards.telling.of_one(|| {
+            let Left { consumers, held } = self.shards.consumers().remove_session(owner.session);
+            for (consumer, shard, queue) in consumers {
+                self.shards.notify_leader(shard, Notice::Detach { shard, queue, consumer });
+            }
+            held
+        });
+        for (shard, queue, messages) in held {
+            for messages in messages.chunks(SETTLED_TOGETHER) {
+                self.shards.telling.of_one(|| {
+                    // What its leader took for lost may have come for another session by now.
+                    if let Some(back) = self.shards.consumers().giving_back(owner.session, (shard, queue), messages) {
+                        self.shards.give_back(shard, queue, &back);
+                    }
+                });
+            }
+        }
+        let own = self.catalogue.read(|catalogue| {
+            let own = catalogue.queues_of_session(owner);
+            own.filter_map(|queue| QueueLocation::find(catalogue, queue)).collect::<Vec<_>>()
+        });
+        let Ok(own) = own else { return };
+        if own.is_empty() || self.local.is_stopping() || tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        let this = self.clone();
+        self.local.spawn(async move { this.delete_left(own).await });
+    }
+
+    /// Whether a session of a run of this node is open.
+    pub(crate) fn has_session(&self, run: u64, session: u64) -> bool {
+        run == self.local.run() && self.all().contains_key(&session)
+    }
+
+    /// Blocks publishers while this node or another one has too much in memory, and lets them go on after.
+    pub(crate) fn update_blocked(&self) {
+        let _one_at_a_time = self.updating_blocked.lock().unwrap_or_else(PoisonError::into_inner);
+        self.local.memory().set_process_short(self.local.is_over_high_water());
+        let elsewhere = self
+            .peers
+            .leaders
+            .any_alarm(|node, shortage| shortage == Shortage::Memory && self.peers.is_within_reach(node));
+        self.local.memory().set_short_elsewhere(elsewhere.is_some());
+        let own = self.peers.shortage().map(|shortage| format!("low on {}", shortage.name()));
+        let reason = own.or_else(|| {
+            // One that was removed from the cluster may run on, and say what it likes. What was heard last of one that is out of
+            // reach may have come behind the end of the link to it: nobody would take it back.
+            let (node, shortage) = self.peers.leaders.any_alarm(|node, _| self.peers.is_within_reach(node))?;
+            Some(format!("node {node} is low on {}", shortage.name()))
+        });
+        let before = self.shards.blocked.send_replace(reason.clone());
+        match (before.is_some(), reason) {
+            (false, Some(reason)) => {
+                tracing::warn!(reason, "publishers wait until messages are consumed");
+                self.notify_sessions(|| Event::Blocked(reason.clone()));
+            }
+            (true, None) => {
+                tracing::info!("publishers go on");
+                self.notify_sessions(|| Event::Unblocked);
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Consumers attach, get deliveries and credit, settle, and detach.
+
+use ferrymq_core::{Confirmation, DeliveryId, Refusal, Settlement};
+use ferrymq_queue::{QueueId, Unsettled};
+use tokio::sync::{Mutex, mpsc};
+
+use super::{Late, ShardClient, Waiter, complete};
+use crate::{
+    link::{Attachment, Call, Notice, Reply},
+    metadata::QueueLocation,
+    refusal::unavailable,
+    shard::Handed,
+};
+
+/// Messages that are settled by one command.
+pub(crate) const SETTLED_TOGETHER: usize = 50_000;
+
+/// A message that was put off, of this shard and queue.
+type PutOff = (u32, QueueId, Late);
+
+/// What was put off and nobody reads yet. It may come from a thread that begins no tasks.
+pub(crate) struct AllPutOff {
+    put: mpsc::UnboundedSender<PutOff>,
+    pub(crate) take: Mutex<mpsc::UnboundedReceiver<PutOff>>,
+}
+
+impl Default for AllPutOff {
+    fn default() -> Self {
+        let (put, take) = mpsc::unbounded_channel();
+        Self { put, take: Mutex::new(take) }
+    }
+}
+
+impl ShardClient {
+    /// Settles those of these deliveries that a session still can. In parts: no request is big, whatever a client holds.
+    pub(crate) fn settle(&self, session: u64, from: (u32, QueueId), ids: &[DeliveryId], settlement: Settlement) {
+        for ids in ids.chunks(SETTLED_TOGETHER) {
+            // A leader could hear first that a message is back, and then that it is held: nobody else would ever get it.
+            self.telling.of_one(|| self.settle_together(session, from, ids, settlement));
+        }
+    }
+
+    /// Gives back what came for a consumer that is gone. The shard may be locked, so this waits for no turn to tell leaders:
+    /// that it goes back was noted as it came.
+    pub(crate) fn give_back(&self, shard: u32, queue: QueueId, held: &[Unsettled]) {
+        self.put(shard, Some(Waiter::Settled { queue, messages: held.to_vec() }), |commands| {
+            commands.requeue(queue, self.local.id(), held);
+        });
+    }
+
+    fn settle_together(&self, session: u64, (shard, queue): (u32, QueueId), ids: &[DeliveryId], how: Settlement) {
+        let handed = ids.iter().map(|id| Unsettled { message: id.message, returns: id.returns });
+        let Some((messages, held)) = self.consumers().settling(session, (shard, queue), handed, how) else { return };
+        tracing::trace!(node = self.local.id(), shard, queue = queue.get(), ?messages, settlement = ?how, "settles");
+        #[cfg(feature = "simulation")]
+        if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
+            return complete(vec![Waiter::Settled { queue, messages: held }], Confirmation::Stored, self.consumers());
+        }
+        self.outbox(shard).push_with(self, |commands| {
+            match how {
+                Settlement::Accept => commands.accept(queue, &messages),
+                Settlement::Requeue | Settlement::Fail => commands.requeue(queue, self.local.id(), &held),
+                Settlement::Discard => commands.discard(queue, &messages),
+            }
+            Some(Waiter::Settled { queue, messages: held })
+        });
+    }
+
+    /// Attaches a consumer at whoever leads its queue; gives false where another one has the queue for itself.
+    pub(crate) async fn consume(&self, queue: &QueueLocation, attachment: Attachment) -> Result<bool, Refusal> {
+        let (shard, consumer) = (queue.shard, attachment.consumer);
+        let call = Call::Attach { shard, attachment };
+        loop {
+            // In turn: who is asked from here on has heard it.
+            let told = self.telling.of_one(|| self.consumers().told(shard));
+            match self.ask_about(queue, &call).await? {
+                Reply::Attached(true) if !self.consumers().is_attached(consumer, told) => {}
+                Reply::Attached(attached) => return Ok(attached),
+                _ => return Err(unavailable("the queue's leader gave an answer that makes no sense")),
+            }
+        }
+    }
+
+    /// Stops all consumers of logs, and detaches those of queues; what is on its way to them still comes. Others may lead by now,
+    /// and not be known yet: they do not hear of them.
+    pub(crate) fn stop_deliveries(&self) {
+        self.telling.of_one(|| {
+            for (consumer, shard, queue) in self.consumers().stop() {
+                self.notify_leader(shard, Notice::Detach { shard, queue, consumer });
+            }
+        });
+    }
+
+    /// Detaches a consumer; gives its queue's number.
+    pub(crate) fn detach(&self, consumer: u64) -> Option<QueueId> {
+        self.telling.of_one(|| {
+            let (shard, queue, back) = self.consumers().remove(consumer)?;
+            self.notify_leader(shard, Notice::Detach { shard, queue, consumer });
+            let queue = QueueId::new(queue)?;
+            if !back.is_empty() {
+                self.give_back(shard, queue, &back);
+            }
+            Some(queue)
+        })
+    }
+
+    /// Another node has ended a consumer. It may lead no more, and who does may have been told of that consumer.
+    pub(crate) fn on_gone(&self, consumer: u64) {
+        self.telling.of_one(|| {
+            if let Some((shard, queue)) = self.consumers().gone(consumer) {
+                self.notify_leader(shard, Notice::Detach { shard, queue, consumer });
+            }
+        });
+    }
+
+    /// A consumer has passed on so many deliveries.
+    pub(crate) fn grant(&self, consumer: u64, deliveries: u32) {
+        self.telling.of_one(|| {
+            if let Some((shard, queue, deliveries)) = self.consumers().passed_on(consumer, deliveries) {
+                self.notify_leader(shard, Notice::Grant { shard, queue, consumer, deliveries });
+            }
+        });
+    }
+
+    /// A consumer may hold so many deliveries from now on.
+    pub(crate) fn limit(&self, consumer: u64, prefetch: Option<u16>) {
+        self.telling.of_one(|| {
+            if let Some((shard, queue)) = self.consumers().limit(consumer, prefetch) {
+                self.notify_leader(shard, Notice::Limit { shard, queue, consumer, prefetch });
+            }
+        });
+    }
+
+    pub(crate) fn notify_leader(&self, shard: u32, notice: Notice) {
+        // Where the leader changes, the next one is told all there is.
+        if let Some(leader) = self.peers.leaders.of(shard) {
+            self.peers.notify(leader, notice);
+        }
+    }
+
+    /// A consumer gets a message later.
+    fn put_off(&self, shard: u32, queue: QueueId, late: Late) {
+        // The receiver lives as long as this.
+        let _ = self.all_put_off.put.send((shard, queue, late));
+    }
+
+    /// Messages for a consumer of this node. Returns false where it is gone: they go back.
+    pub(crate) fn deliver(&self, shard: u32, term: u64, consumer: u64, queue: QueueId, messages: Handed) -> bool {
+        let (back, late) = self.consumers().deliver(shard, term, consumer, queue, messages);
+        if let Some(late) = late {
+            self.put_off(shard, queue, late);
+        }
+        if back.is_empty() {
+            return true;
+        }
+        self.give_back(shard, queue, &back);
+        false
+    }
+}

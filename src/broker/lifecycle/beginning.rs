@@ -1,0 +1,67 @@
+//! A shard of which a first voter was replaced before it was noted to have begun. It may have all the same, and, led by an
+//! earlier version, have confirmed something: begun once more, by other voters, it would have two histories.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ferrymq_replication::NodeId;
+use futures::future::join_all;
+
+use super::{Lifecycle, Remains};
+use crate::majority::is_majority;
+
+/// Whether a shard that was made with these voters is new, by what those say that would begin it now; `None` where too few do.
+fn is_new(made_with: &BTreeSet<NodeId>, said: &BTreeMap<NodeId, Option<Remains>>) -> Option<bool> {
+    if said.values().flatten().any(|remains| remains.last.1 > 0) {
+        return Some(false);
+    }
+    let has_nothing = |node: &NodeId| matches!(said.get(node), Some(Some(remains)) if !remains.is_closed());
+    // Each majority that may have confirmed something has one of these.
+    let are_enough = is_majority(made_with.iter().filter(|node| has_nothing(node)).count(), made_with.len());
+    (are_enough || said.keys().all(has_nothing)).then_some(true)
+}
+
+impl Lifecycle {
+    /// Whether these voters may begin a shard; `None` where that is not known yet. Who does not answer is added to `silent`, and
+    /// those are not asked.
+    pub(super) async fn may_begin(
+        &self,
+        shard: u32,
+        made_with: &BTreeSet<NodeId>,
+        voters: &BTreeSet<NodeId>,
+        silent: &mut BTreeSet<NodeId>,
+    ) -> Option<bool> {
+        let is_restored = self.catalogue.read(|catalogue| catalogue.source_of(shard).is_some()).ok()?;
+        if voters == made_with || is_restored || self.local.store.holds(shard) {
+            return Some(true);
+        }
+        let mut asked = Vec::new();
+        for &node in voters {
+            let is_there = self.peers.reaches(node) && !silent.contains(&node);
+            asked.push(async move { (node, if is_there { self.remains_on(node, shard).await } else { None }) });
+        }
+        let said: BTreeMap<NodeId, Option<Remains>> = join_all(asked).await.into_iter().collect();
+        silent.extend(said.iter().filter(|(_, remains)| remains.is_none()).map(|(node, _)| *node));
+        is_new(made_with, &said)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn those_in_the_places_of_lost_mirrors_do_not_begin_what_another_may_have_entries_of() {
+        let nothing = Remains { stuck: true, ..Remains::default() };
+        let by = |first: Option<Remains>, others: [NodeId; 2]| {
+            let mut said = BTreeMap::from(others.map(|node| (node, Some(nothing.clone()))));
+            said.insert(1, first);
+            is_new(&BTreeSet::from([1, 2, 3]), &said)
+        };
+        let never_led = Remains { there: true, stuck: true, last: (0, 0), sides: vec![vec![1, 2, 3]], had: (0, 0) };
+        assert_eq!(by(Some(Remains { last: (1, 2), ..never_led.clone() }), [4, 5]), Some(false));
+        assert_eq!(by(Some(never_led), [4, 5]), Some(true));
+        assert_eq!(by(Some(Remains { there: true, ..Remains::default() }), [4, 5]), None, "it is not open");
+        assert_eq!(by(None, [2, 4]), None, "it may have confirmed with the one that is lost");
+        assert_eq!(by(None, [2, 3]), Some(true));
+    }
+}

@@ -1,0 +1,163 @@
+//! Where a node is. Emptying a node: what is asked of it, and how it lets go of the shards that went elsewhere.
+
+use std::{
+    sync::{Arc, PoisonError},
+    time::Duration,
+};
+
+use ferrymq_catalogue::{Answer, Catalogue, Command, Denied};
+use ferrymq_core::Refusal;
+
+use super::{Lifecycle, removals::Removals};
+use crate::{
+    link::{Call, Reply, decode, encode},
+    metadata::CATALOGUE_GROUP,
+    refusal::refusal_of,
+    shard::Replica,
+};
+
+/// How long a leader may take to say whether this node is a member.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+
+/// Why a node was not emptied or removed, or a shard not given up.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PlacementRefusal {
+    /// There is no such node.
+    #[error("there is no broker {ordinal} in this cluster")]
+    NotFound {
+        /// The place in the StatefulSet that was named.
+        ordinal: u32,
+    },
+    /// What is there would not fit, or would be lost.
+    #[error("{0}")]
+    Refused(String),
+    /// Not now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<Refusal> for PlacementRefusal {
+    fn from(refusal: Refusal) -> Self {
+        Self::Unavailable(refusal.to_string())
+    }
+}
+
+fn placed(answer: Answer) -> Result<(), PlacementRefusal> {
+    match answer {
+        Answer::Denied(Denied::Not { reason }) => Err(PlacementRefusal::Refused(reason)),
+        Answer::Denied(why) => Err(refusal_of(why, "").into()),
+        _ => Ok(()),
+    }
+}
+
+impl Lifecycle {
+    /// Empties a node, or lets it have its share again. Returns when that is decided; the shards go one after the other.
+    pub(crate) async fn drain(&self, ordinal: u32, draining: bool) -> Result<(), PlacementRefusal> {
+        if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() {
+            return Err(PlacementRefusal::NotFound { ordinal });
+        }
+        let outcome = self.place(Command::SetDraining { ordinal, draining }).await;
+        // Only where nothing else helps, as it raises the cluster's level.
+        if matches!(outcome, Err(PlacementRefusal::Refused(_))) {
+            self.catalogue.catch_up().await?;
+            if self.catalogue.read(|catalogue| !catalogue.unused_in_the_way_of(ordinal).is_empty())? {
+                return self.place(Command::DrainWithoutUnused { ordinal }).await;
+            }
+        }
+        outcome
+    }
+
+    /// Notes where a node is, and has shards spread by that.
+    pub(crate) async fn set_zone(&self, ordinal: u32, zone: String) -> Result<(), PlacementRefusal> {
+        if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() {
+            return Err(PlacementRefusal::NotFound { ordinal });
+        }
+        self.place(Command::SetZone { ordinal, zone }).await
+    }
+
+    /// Takes a node that was emptied out of the cluster, for good.
+    pub(crate) async fn remove_node(&self, ordinal: u32) -> Result<(), PlacementRefusal> {
+        // Its volume goes next. A shard that this node has not heard of may be there and nowhere else, and so may the node.
+        self.catalogue.catch_up().await?;
+        let seen = self.catalogue.applied_index();
+        let Some(node) = self.catalogue.read(|catalogue| catalogue.node_of(ordinal))? else { return Ok(()) };
+        let view = self.cluster_view().await.map_err(PlacementRefusal::Unavailable)?;
+        let shards = view.shards.iter().filter(|shard| shard.id != CATALOGUE_GROUP);
+        let unsure = shards.clone().find(|shard| shard.leader.is_none());
+        if let Some(shard) = unsure {
+            let reason =
+                format!("nobody leads shard {} now, so it is not known whether broker {ordinal} holds it", shard.id);
+            return Err(PlacementRefusal::Unavailable(reason));
+        }
+        let held = shards.filter(|shard| shard.is_held_by(node)).count();
+        if held > 0 {
+            let reason =
+                format!("broker {ordinal} still holds {held} shards; empty it first, and wait until it holds none");
+            return Err(PlacementRefusal::Refused(reason));
+        }
+        let outcome = self.place_as_seen(Command::RemoveNode { ordinal }, seen).await;
+        // An attempt whose answer was lost overtakes the next one.
+        if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() { Ok(()) } else { outcome }
+    }
+
+    async fn place(&self, command: Command) -> Result<(), PlacementRefusal> {
+        placed(self.catalogue.propose(command).await?)
+    }
+
+    /// Changes the catalogue by what a look at the nodes has found, unless they have changed behind the entry `seen`.
+    pub(super) async fn place_as_seen(&self, command: Command, seen: u64) -> Result<(), PlacementRefusal> {
+        placed(self.catalogue.propose_as_seen(command, &mut Some(seen)).await?)
+    }
+
+    /// Lets go of shards that were placed elsewhere, and that this node is no member of any more.
+    pub(super) async fn leave_shards(self: &Arc<Self>, removals: &mut Removals) {
+        let own = self.local.id();
+        for (shard, replica) in self.replicas.all() {
+            let elsewhere = |catalogue: &Catalogue| {
+                catalogue.records.shards.get(&shard).is_some_and(|record| !record.placed_on.contains(&own))
+            };
+            if !matches!(self.catalogue.read(elsewhere), Ok(true)) || !self.may_leave(shard).await {
+                continue;
+            }
+            self.replicas.open.write().unwrap_or_else(PoisonError::into_inner).remove(&shard);
+            let this = self.clone();
+            removals.note(shard, self.local.spawn(async move { this.leave_shard(shard, &replica).await }));
+        }
+    }
+
+    /// Stops a replica that is in use no more, and forgets what it has, unless this node is a member again by then.
+    async fn leave_shard(&self, shard: u32, replica: &Replica) {
+        replica.stop().await;
+        // Asked again, now that this replica tells nobody any more what it has: what the leader says from now on is not
+        // about something that changes.
+        if !self.may_leave(shard).await {
+            replica.group.close().await;
+            return;
+        }
+        match replica.group.forget().await {
+            Ok(()) => tracing::info!(shard, "the shard is held by others now, and was removed from here"),
+            Err(error) => tracing::warn!(shard, %error, "a shard that is held by others was not removed from here"),
+        }
+    }
+
+    /// Asks the leader of a shard whether this node is no member of it.
+    async fn may_leave(&self, shard: u32) -> bool {
+        let leader = self.peers.leaders.of(shard).and_then(|leader| self.peers.links.peer(leader));
+        let Some(leader) = leader else { return false };
+        let reply = leader.call(encode(&Call::Leave { shard }), ANSWERS_WITHIN).await;
+        matches!(reply.map(|reply| decode(&reply)), Ok(Ok(Reply::Left(true))))
+    }
+
+    /// Whether a node is no member of a shard that this one leads, and is not to be one.
+    pub(crate) fn has_left(&self, node: u64, shard: u32) -> Option<bool> {
+        let replica = self.replicas.get(shard)?;
+        if !replica.group.leadership().borrow().leading {
+            return None;
+        }
+        let Ok(_not_now) = replica.reconfiguring.try_lock() else { return Some(false) };
+        let placed = self.catalogue.read(|catalogue| {
+            catalogue.records.shards.get(&shard).is_none_or(|record| record.placed_on.contains(&node))
+        });
+        Some(matches!(placed, Ok(false)) && replica.group.has_left(node))
+    }
+}

@@ -1,0 +1,209 @@
+//! Levels: what the brokers of a cluster may write and say while it is upgraded, and some of them run an earlier version.
+//!
+//! | level | since | what came with it |
+//! |---|---|---|
+//! | 1 | 0.1.0 | levels |
+//! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
+//! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
+//! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
+//! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
+//! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
+//! | 7 | 0.1.0 | nodes are made even within each pool of shards, and only then in all: as it is reached, and from then on |
+//! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept; a new queue keeps the nodes with the lowest ordinals |
+//!
+//! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
+//! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
+//! sake, so that the others keep their way back: each says in [`Reached::of`] how it comes, also straight from level 1. What is new
+//! belongs to a new level, and is not written before the cluster has that:
+//!
+//! - a command of the catalogue says its own in `Command::level`;
+//! - whoever writes anything else that is new, for a shard, a snapshot or another broker, asks [`CatalogueClient::level`];
+//! - where a command is to do something else than before, it does so from a level of the catalogue on, for all copies alike.
+//!
+//! A broker that meets what it does not know all the same, as it was started with an earlier version, stops there:
+//! docs/decisions/0023-levels.md.
+
+use ferrymq_catalogue::{
+    Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN,
+    LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
+};
+use ferrymq_core::Refusal;
+use ferrymq_replication::{Machine as _, NodeId};
+use tokio::time::timeout;
+
+use super::{CatalogueClient, CatalogueMachine};
+use crate::{link::Hello, refusal::unavailable, timeouts::ATTEMPT};
+
+/// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
+pub(crate) const LEVEL_OF_RENEWAL: u32 = 3;
+/// That of a cluster that was never raised.
+const FIRST_LEVEL: u32 = 1;
+
+/// How a cluster comes to a level, once every broker is there and supports it. It brings those below it along.
+enum Reached {
+    /// The catalogue's leader raises it.
+    AtOnce,
+    /// The catalogue's leader raises it where this holds.
+    Where(fn(&Catalogue) -> bool),
+    /// The first command that needs it raises the cluster as it is applied.
+    ByCommand,
+}
+
+impl Reached {
+    /// A new level says it here.
+    fn of(level: u32) -> Self {
+        match level {
+            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING => Self::ByCommand,
+            LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
+            LEVEL_OF_SPREADING => Self::Where(Catalogue::could_be_spread),
+            LEVEL_OF_POOLS => Self::Where(Catalogue::has_an_uneven_pool),
+            LEVEL_OF_MAJORITIES => Self::Where(Catalogue::has_a_crowded_zone),
+            _ => Self::AtOnce,
+        }
+    }
+
+    /// Whether the leader of this catalogue is to raise the cluster to it.
+    fn is_due(&self, catalogue: &Catalogue) -> bool {
+        match self {
+            Self::AtOnce => true,
+            Self::Where(holds) => holds(catalogue),
+            Self::ByCommand => false,
+        }
+    }
+}
+
+impl CatalogueClient {
+    /// The level of what may be written and said now: the cluster's, or 0 while a broker is there from before there were levels.
+    pub(crate) fn level(&self) -> u32 {
+        let of_cluster = self.read(|catalogue| catalogue.level).unwrap_or(0).max(FIRST_LEVEL);
+        let others = self.peers.links.peers().into_iter().filter_map(|(_, peer)| peer.level());
+        others.fold(of_cluster.min(self.local.settings.level), u32::min)
+    }
+
+    /// Refuses a command that another broker may not know.
+    pub(crate) fn may_write(&self, command: &Command) -> Result<(), Refusal> {
+        let level = command.level();
+        if level == 0 || self.may_use(level) {
+            return Ok(());
+        }
+        Err(unavailable(
+            "some brokers run an earlier version, which does not know this, or are away and may; wait until all are upgraded",
+        ))
+    }
+
+    /// Whether shards without queues may go: the cluster has the level for that, or can get it now.
+    pub(crate) fn may_remove_shards(&self) -> bool {
+        self.may_use(LEVEL_OF_REMOVAL)
+    }
+
+    /// Whether a command of this level may be written: the cluster has that, or can get it by the command now.
+    pub(super) fn may_use(&self, level: u32) -> bool {
+        level <= self.level() || (matches!(Reached::of(level), Reached::ByCommand) && self.all_support(level))
+    }
+
+    /// Whether every node is there, and supports this level. Also one that was removed, while it votes in the catalogue: it would
+    /// end as too old, and to take its vote away may need it.
+    fn all_support(&self, level: u32) -> bool {
+        let Ok(nodes) = self.read(|catalogue| catalogue.records.nodes.clone()) else { return false };
+        let (own, leaving) = (self.local.id(), self.leaving(&nodes));
+        let mut others = nodes.iter().filter(|(id, node)| **id != own && (!node.replaced || leaving.contains(*id)));
+        let supports = |node: NodeId| self.peers.links.peer(node).and_then(|peer| peer.level()) >= Some(level);
+        level <= self.local.settings.level && others.all(|(id, _)| supports(*id))
+    }
+
+    /// Whether what another node proposes may get into the catalogue's log: what this one does not know would stop every copy.
+    pub(crate) fn may_propose(command: &[u8]) -> bool {
+        !matches!(CatalogueMachine::read(command), None | Some(Command::RaiseLevel { .. }))
+    }
+
+    /// Whether a node is too old to be taken into the cluster.
+    pub(crate) fn is_too_old(&self, hello: &Hello) -> bool {
+        matches!(self.read(|catalogue| catalogue.level > hello.level), Ok(true))
+    }
+
+    /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the new one.
+    pub(crate) async fn raise_level(&self) {
+        let next = self.read(|catalogue| {
+            let mut higher = catalogue.level.max(FIRST_LEVEL).saturating_add(1)..=self.local.settings.level;
+            higher.find(|level| Reached::of(*level).is_due(catalogue)).filter(|_| catalogue.is_formed())
+        });
+        let Ok(Some(to)) = next else { return };
+        let leads = self.replica.get().is_some_and(|open| open.group.leadership().borrow().leading);
+        if !leads || !self.all_support(to) {
+            return;
+        }
+        let Ok(raise) = CatalogueMachine::encode(&Command::RaiseLevel { to }) else { return };
+        if matches!(timeout(ATTEMPT, self.propose_here(raise, None)).await, Ok(Ok(_))) {
+            tracing::info!(level = to, "every broker supports this level: the cluster has it from now on");
+        }
+    }
+
+    /// Whether the cluster has outgrown this node, which ends then.
+    pub(crate) fn is_outgrown(&self) -> bool {
+        let is_outgrown = self.replica.get().is_some_and(|open| open.group.machine().is_outgrown());
+        if is_outgrown {
+            self.local.store.give_up(OUTGROWN);
+        }
+        is_outgrown
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use ferrymq_catalogue::NodeRecord;
+
+    use super::*;
+    use crate::{
+        identity::Membership,
+        node::fixture::{catalogue_of, lead_catalogue, leader, node},
+    };
+
+    #[tokio::test]
+    async fn a_cluster_is_raised_only_as_far_as_it_needs() {
+        let (node, ..) = leader().await;
+        let group = lead_catalogue(&node).await;
+        for (wants_renewal, level) in [(false, FIRST_LEVEL), (true, LEVEL_OF_RENEWAL), (true, LEVEL_OF_RENEWAL)] {
+            group.machine().catalogue.wants_renewal = wants_renewal;
+            node.catalogue.raise_level().await;
+            assert_eq!(node.catalogue.level(), level);
+        }
+    }
+
+    #[test]
+    fn the_level_of_spreading_is_due_only_while_a_shard_is_known_to_be_in_too_few_zones() {
+        let in_zone = |(ordinal, zone): (u32, &str)| NodeRecord { zone: Some(zone.into()), ..NodeRecord::at(ordinal) };
+        let nodes = (0..).zip(["a", "b", "a", "b", "c"]).map(in_zone).collect();
+        let mut catalogue = Catalogue::default();
+        for (command, is_due) in [
+            (Command::Form { cluster_id: "c".into(), default_mirrors: 3, nodes, users: Vec::new() }, false),
+            (Command::SetDraining { ordinal: 4, draining: true }, false),
+            // Where it is, is not known yet.
+            (Command::AddNode(NodeRecord::at(5)), false),
+            (Command::SetZone { ordinal: 5, zone: "a".into() }, false),
+            (Command::SetDraining { ordinal: 4, draining: false }, true),
+            (Command::RaiseLevel { to: LEVEL_OF_SPREADING }, false),
+        ] {
+            catalogue.apply(command);
+            assert_eq!(Reached::of(LEVEL_OF_SPREADING).is_due(&catalogue), is_due);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_was_removed_holds_the_level_back_while_it_votes_in_the_catalogue() {
+        let node = node().await;
+        node.local.set_membership(Membership { cluster_id: "test".into(), node: 1, peers: Vec::new() }).await.unwrap();
+        let group = catalogue_of(&node).await;
+        let removed =
+            NodeRecord { ordinal: 1, uuid: "u".into(), zone: None, version: String::new(), run: 1, replaced: true };
+        group.machine().catalogue.records.nodes.insert(2, removed);
+        assert!(node.catalogue.all_support(LEVEL_OF_RENEWAL), "it has no vote");
+
+        group.initialize(BTreeSet::from([1, 2])).await.unwrap();
+        while !group.view().voters.contains(&2) {
+            tokio::task::yield_now().await;
+        }
+        assert!(!node.catalogue.all_support(LEVEL_OF_RENEWAL));
+    }
+}

@@ -1,0 +1,58 @@
+//! What a shard's leader decides, and the one place that carries it out.
+//!
+//! Actions are carried out before the shard is unlocked, through no channel. A delivery that waited could go out behind the
+//! `Leads` that asks its node to resync: the leader would take it for lost, and a second consumer would get it too.
+
+use std::sync::Arc;
+
+use ferrymq_queue::{ConsumerKey, QueueId};
+
+use super::{Handed, Replicas, ShardState};
+use crate::link::{Notice, Tell};
+
+/// What a shard's leader has decided, and [`Replicas::carry_out`] does.
+pub(crate) enum Action {
+    /// Send messages to a consumer.
+    Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Handed },
+    /// Cancel a consumer, as its queue is gone or belongs to another one.
+    Cancel { to: ConsumerKey },
+    /// Read entries of the log, and pass them to [`ShardState::read`].
+    ReadEntries { shard: u32, term: u64, entries: Vec<u64> },
+    /// Delete an auto-delete queue whose last consumer has left. Nobody begins to consume it in this term until that is decided.
+    DeleteUnused { shard: u32, term: u64, queue: QueueId },
+}
+
+/// Takes a leader's actions: [`Replicas::carry_out`], or a test's closure.
+pub(crate) type Act = dyn Fn(Action) + Send + Sync;
+
+impl Replicas {
+    /// Returns the empty state of a shard whose actions this node carries out. The state does not keep the node alive.
+    pub(crate) fn new_state(self: &Arc<Self>, shard: u32) -> ShardState {
+        let weak = Arc::downgrade(self);
+        let act = move |action| {
+            if let Some(this) = weak.upgrade() {
+                this.carry_out(action);
+            }
+        };
+        ShardState::new(shard, Box::new(act), Some(self.local.store.pages()))
+    }
+
+    /// Carries out an action. The shard is locked meanwhile, so this must neither wait nor come back to the shard.
+    fn carry_out(self: &Arc<Self>, action: Action) {
+        match action {
+            Action::Deliver { shard, term, to, queue, messages } => {
+                self.peers.send(to.node, Tell::Deliver { shard, term, to, queue, messages });
+            }
+            Action::Cancel { to } => self.peers.notify(to.node, Notice::Gone { consumer: to.consumer }),
+            Action::ReadEntries { shard, term, entries } => {
+                if let Some(replica) = self.get(shard) {
+                    replica.read(&self.reader, term, entries);
+                }
+            }
+            Action::DeleteUnused { shard, term, queue } => {
+                let this = self.clone();
+                self.local.spawn(async move { this.delete_deserted(shard, queue, term).await });
+            }
+        }
+    }
+}

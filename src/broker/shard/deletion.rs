@@ -1,0 +1,96 @@
+//! The leader deletes a queue. `gateway/deletion.rs` describes the whole way.
+
+use std::{sync::Arc, time::Duration};
+
+use ferrymq_queue::{DeleteIf, QueueId};
+use tokio::time::timeout;
+
+use super::{Closing, Replica, Replicas};
+use crate::{
+    gateway::{Deletion, Only, done},
+    metadata::QueueLocation,
+    timeouts::PATIENCE,
+};
+
+impl Replicas {
+    /// Deletes a queue in its shard, where this node leads that.
+    pub(crate) async fn delete_here(&self, shard: u32, queue: u64, only: Only) -> Option<Deletion> {
+        let (replica, queue) = (self.get(shard)?, QueueId::new(queue)?);
+        // A refusal destroys nothing, and needs no entry: clients that ask again and again would use up the last room of a disk.
+        if self.shards.spares_disks() && why_it_stays(&replica, queue, only).is_some() {
+            replica.catch_up().await?;
+            if let Some(refusal) = why_it_stays(&replica, queue, only) {
+                return Some(refusal);
+            }
+        }
+        replica.prove_majority().await?;
+        let (term, messages) = match replica.group.machine().close(queue, only)? {
+            Closing::InUse => return Some(Deletion::InUse),
+            Closing::Begun { term, messages } => (term, messages),
+        };
+        let (waiter, told) = done();
+        // It is sent again until it is answered, also to a later leader, and long after whoever asked was refused.
+        let only_if = DeleteIf { empty: only.if_empty, term: Some(term) };
+        self.shards.put(shard, Some(waiter), |commands| commands.delete_if(queue, only_if));
+        timeout(PATIENCE, told).await.ok()?.ok()?;
+        // Another leader is asked again: this copy may be behind by now.
+        match replica.group.machine().left_in(queue, term)? {
+            None => Some(Deletion::Done { messages }),
+            Some(messages) if only.if_empty => Some(Deletion::NotEmpty { messages }),
+            Some(_) => None,
+        }
+    }
+
+    /// The last consumer of a queue that is to go with it has gone; the leader of this term lets nobody else begin.
+    pub(super) async fn delete_deserted(&self, shard: u32, queue: QueueId, term: u64) {
+        #[cfg(feature = "simulation")]
+        if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        let (waiter, told) = done();
+        self.shards.put(shard, Some(waiter), |commands| {
+            commands.delete_if(queue, DeleteIf { empty: false, term: Some(term) })
+        });
+        let place = self.catalogue.read(|catalogue| QueueLocation::find(catalogue, queue));
+        if let (Ok(Ok(())), Ok(Some(place))) = (timeout(PATIENCE, told).await, place)
+            && self.is_gone(shard, queue)
+            && let Err(error) = self.shards.forget_queue(&place).await
+        {
+            tracing::debug!(queue = place.name, %error, "a queue that went with its last consumer is not forgotten yet");
+        }
+    }
+
+    /// Lets the catalogue forget queues that are gone in a shard: their deletion was interrupted. One round at a time.
+    pub(crate) fn forget_gone(self: &Arc<Self>, replica: &Arc<Replica>, gone: Vec<QueueId>) {
+        if gone.is_empty() {
+            return;
+        }
+        let this = self.clone();
+        let replica = replica.clone();
+        self.local.spawn(async move {
+            let Ok(_one_at_a_time) = replica.noting_gone.try_lock() else { return };
+            for queue in gone {
+                let place = this.catalogue.read(|catalogue| QueueLocation::find(catalogue, queue));
+                let Ok(Some(place)) = place else { continue };
+                match this.shards.forget_queue(&place).await {
+                    Ok(()) => tracing::info!(queue = place.name, "the deletion of a queue was finished"),
+                    Err(error) => return tracing::debug!(%error, "queues that are gone are not forgotten yet"),
+                }
+            }
+        });
+    }
+
+    /// Whether a queue was deleted, as far as this node's replica of its shard knows: what it says of that is final.
+    pub(crate) fn is_gone(&self, shard: u32, queue: QueueId) -> bool {
+        self.get(shard).is_some_and(|replica| replica.group.machine().machine().is_gone(queue))
+    }
+}
+
+/// Why a queue is not to be deleted, as its leader has it now. Nothing also while an earlier deletion is being decided.
+fn why_it_stays(replica: &Replica, queue: QueueId, only: Only) -> Option<Deletion> {
+    let counts = replica.group.machine().count(&[queue.get()])?.pop()?;
+    if only.if_unused && counts.consumers > 0 {
+        return Some(Deletion::InUse);
+    }
+    (only.if_empty && counts.messages > 0).then_some(Deletion::NotEmpty { messages: counts.messages })
+}

@@ -1,0 +1,47 @@
+//! Leaders report the members of their shards, and which are in sync.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::Replicas;
+use crate::{
+    link::{Call, Reply, ShardReport, decode, encode},
+    metadata::CATALOGUE_GROUP,
+};
+
+/// How long a node may take to answer before it counts as out of reach.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Replicas {
+    /// What this node leads; the sides of a shard one behind the other.
+    pub(crate) fn own_report(&self) -> Vec<ShardReport> {
+        let mut reports = Vec::new();
+        let mut report = |shard, view: ferrymq_replication::GroupView, messages| {
+            for side in view.sides.iter().filter(|_| view.leadership.leading) {
+                let in_sync = side.intersection(&view.in_sync).copied().collect();
+                reports.push(ShardReport { shard, voters: side.iter().copied().collect(), in_sync, messages });
+            }
+        };
+        if let Some(open) = self.catalogue.replica.get() {
+            report(CATALOGUE_GROUP, open.group.cautious_view(), 0);
+        }
+        for (shard, replica) in self.all() {
+            let messages = replica.group.machine().machine().queues().map(|(_, queue)| queue.len()).sum();
+            report(shard, replica.group.cautious_view(), messages);
+        }
+        reports
+    }
+
+    /// What every node that answers leads, and its version.
+    pub(crate) async fn gather_reports(&self) -> BTreeMap<u64, (Vec<ShardReport>, String)> {
+        let asked = self.peers.links.peers().into_iter().map(|(node, peer)| async move {
+            let reply = peer.call(encode(&Call::Report), REPORT_TIMEOUT).await.ok()?;
+            match decode(&reply) {
+                Ok(Reply::Report { shards, version }) => Some((node, (shards, version))),
+                _ => None,
+            }
+        });
+        let mut reports: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().flatten().collect();
+        reports.insert(self.local.id(), (self.own_report(), self.local.settings.version.clone()));
+        reports
+    }
+}
