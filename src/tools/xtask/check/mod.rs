@@ -3,10 +3,13 @@
 //! All checks run, also after one has failed, so that one run shows all there is to mend.
 
 pub(crate) mod charts;
-pub(crate) mod dependencies;
+mod floors;
 pub(crate) mod generated;
 mod licences;
 mod links;
+mod rooms;
+mod sources;
+mod words;
 
 use std::time::Instant;
 
@@ -21,7 +24,9 @@ type Check = fn(&Project) -> anyhow::Result<()>;
 /// The checks, the quick ones first.
 const CHECKS: &[(&str, Check)] = &[
     ("format", format),
-    ("direction of dependencies", dependencies::check),
+    ("floors", floors::check),
+    ("rooms", rooms::check),
+    ("words", words::check),
     ("links of the pages", links::check),
     ("lints", lints),
     ("docs", docs),
