@@ -7,7 +7,7 @@ use ferrymq_admin_api::{
     Formation, NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase, QueueInTopic, QueueView, Reason,
     RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView, TopicBinding, TopicDeclaration,
     TopicList, TopicLog, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken,
-    UserView, UsersAfter, ZoneOfNode,
+    UserView, UsersAfter, VirtualHostPort, ZoneOfNode,
 };
 use ferrymq_broker::{self as broker, FormError, Node, PlacementRefusal, TopicPage, TopicRefusal};
 
@@ -31,6 +31,8 @@ impl Port {
         }
     }
 }
+
+impl VirtualHostPort for Port {}
 
 impl AdminPort for Port {
     fn node(&self) -> NodeStatus {
@@ -321,7 +323,7 @@ fn view_of(view: broker::TopicView) -> TopicView {
             queues: topic
                 .queues
                 .into_iter()
-                .map(|queue| QueueInTopic { name: queue.name, routing_keys: queue.routing_keys })
+                .map(|queue| QueueInTopic { name: queue.name, routing_keys: queue.routing_keys, attributes: None })
                 .collect(),
             log: topic.log.map(|log| TopicLog {
                 partitions: log.partitions,
@@ -341,7 +343,7 @@ fn view_of(view: broker::TopicView) -> TopicView {
 
 fn queue_of(queue: broker::QueueView) -> QueueView {
     let broker::QueueView { name, messages, consumers, leader, waits } = queue;
-    QueueView { name, messages, consumers, leader, waits }
+    QueueView { name, messages, consumers, leader, waits, effective: None }
 }
 
 fn refused(refusal: TopicRefusal) -> AdminError {

@@ -31,6 +31,7 @@ pub(crate) fn view_of(view: broker::UserView) -> UserView {
         owner: (!declared.owner_uid.is_empty()).then_some(Owner { name: declared.owner_name, uid: declared.owner_uid }),
         password_version: declared.password_version,
         permissions: declared.permissions.into_iter().map(permission).collect(),
+        restrictions: Default::default(),
     });
     UserView { name: view.name, declared }
 }

@@ -106,7 +106,7 @@ async fn bind(broker: &Broker) {
         exchange_type: "topic".to_owned(),
         mirrors: None,
         bindings: Vec::new(),
-        queues: vec![QueueInTopic { name: format!("{PATTERNS}-queue"), routing_keys }],
+        queues: vec![QueueInTopic { name: format!("{PATTERNS}-queue"), routing_keys, attributes: None }],
         log: None,
         moving: Vec::new(),
     };

@@ -1,5 +1,7 @@
 //! What the operator, `dev` and `ctl` call with. Every call is bounded in time and in the size of its answer.
 
+mod virtual_hosts;
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -15,11 +15,13 @@
 //! | `archive.rs` | where a cluster's archive is, how it is with it, and backups |
 //! | `placement.rs` | where a node is; one that is emptied, and goes; most of them lost |
 //! | `topic.rs`, `user.rs` | a topic and a user, as they are declared, and as they are |
+//! | `attributes.rs` | the attributes of a queue, and those that are in force |
+//! | `virtual_host.rs` | virtual hosts and policies |
 //! | `seen.rs` | how a declaration says when it was sent |
 //! | `error.rs` | why a call was refused |
 //! | `port.rs` | [`AdminPort`]: what `management` serves |
 //! | `routes.rs` | where each call is served |
-//! | `client.rs` | [`Client`]: what the operator, `dev` and `ctl` call with |
+//! | `client.rs`, `client/` | [`Client`]: what the operator, `dev` and `ctl` call with |
 //! | `lists.rs` | how it asks for topics and users, in parts |
 //! | `limits.rs` | what a node may cost its caller |
 //!
@@ -27,6 +29,7 @@
 
 mod accepted;
 mod archive;
+mod attributes;
 mod client;
 mod configuration;
 mod error;
@@ -41,22 +44,25 @@ mod seen;
 mod status;
 mod topic;
 mod user;
+mod virtual_host;
 
 pub use accepted::{Accepted, Lent};
 pub use archive::{
     ArchiveConfiguration, ArchiveDestination, ArchiveView, BackupRemoval, BackupRequest, BackupState, BackupView,
     RestorationView, RestoreOrder,
 };
+pub use attributes::{Attributes, Effective};
 pub use client::{CALL_TIMEOUT, CallError, Client, ClientError, HAND_OVER_TIMEOUT};
 #[cfg(feature = "in-memory")]
 pub use client::{InMemory, InMemoryAnswer, InMemoryCall};
 pub use configuration::{Configuration, InternalTls, Listener, Protocol};
 pub use error::{AdminError, Reason};
+pub use ferrymq_core::{DeadLetterStrategy, Order, Overflow, QueueType};
 pub use formation::{Formation, Member, NewUser};
 pub use limits::with_patience;
 pub use listen::listen;
 pub use placement::{Draining, NodeRemoval, RecoveryRequest, RecoveryView, ShardLoss, ShardRemoval, ZoneOfNode};
-pub use port::AdminPort;
+pub use port::{AdminPort, VirtualHostPort};
 pub use seen::{AsSeen, CatalogueView};
 pub use status::{
     CertificatePurpose, CertificateView, ClusterStatus, DiskUse, NodeStatus, NodeView, Phase, Safety, ShardView,
@@ -65,4 +71,11 @@ pub use topic::{
     Adoption, Owner, QueueInTopic, QueueView, TopicBinding, TopicDeclaration, TopicList, TopicLog, TopicName,
     TopicRemoval, TopicView, TopicsAfter,
 };
-pub use user::{Permission, UserDeclaration, UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter};
+pub use user::{
+    Permission, Restrictions, TopicPermission, UserDeclaration, UserDeclared, UserList, UserRemoval, UserTaken,
+    UserView, UsersAfter,
+};
+pub use virtual_host::{
+    ApplyTo, HostInSet, Policy, PolicyDeclaration, PolicyRemoval, PolicyView, QueueLookup, VirtualHost,
+    VirtualHostRemoval, VirtualHostSet, VirtualHostView,
+};

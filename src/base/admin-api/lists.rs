@@ -6,8 +6,8 @@ use hyper::Method;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    CallError, Client, Permission, Reason, TopicList, TopicName, TopicsAfter, UserList, UserView, UsersAfter,
-    client::written, limits, routes,
+    CallError, Client, Permission, Reason, TopicList, TopicName, TopicPermission, TopicsAfter, UserList, UserView,
+    UsersAfter, client::written, limits, routes,
 };
 
 /// Topics or users in one part of a list, at most.
@@ -118,7 +118,10 @@ fn weight(view: &UserView) -> usize {
         let owner = declared.owner.iter().flat_map(|owner| [&owner.name, &owner.uid]);
         let permissions = declared.permissions.iter();
         let texts = permissions.flat_map(|it| [&it.virtual_host, &it.configure, &it.write, &it.read]).chain(owner);
+        let topics = &declared.restrictions.topic_permissions;
+        let texts = texts.chain(topics.iter().flat_map(|it| [&it.virtual_host, &it.exchange, &it.write, &it.read]));
         declared.password_version.len()
+            + topics.capacity() * size_of::<TopicPermission>()
             + declared.permissions.capacity() * size_of::<Permission>()
             + texts.map(String::len).sum::<usize>()
     });

@@ -4,13 +4,14 @@ use std::future::Future;
 
 use crate::{
     AdminError, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining, Formation, NewUser,
-    NodeRemoval, NodeStatus, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration,
-    TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView,
-    UsersAfter, ZoneOfNode,
+    NodeRemoval, NodeStatus, PolicyDeclaration, PolicyRemoval, QueueLookup, QueueView, Reason, RecoveryRequest,
+    RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter,
+    UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHost, VirtualHostRemoval,
+    VirtualHostSet, VirtualHostView, ZoneOfNode,
 };
 
 /// A node, as the admin API sees it. Cheap to clone. Every call is bounded in time.
-pub trait AdminPort: Clone + Send + Sync + 'static {
+pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
     /// What this node says of itself. Never refused.
     fn node(&self) -> NodeStatus;
 
@@ -87,4 +88,51 @@ pub trait AdminPort: Clone + Send + Sync + 'static {
     /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. The name of
     /// a declared user is refused with [`Reason::Owned`](crate::Reason::Owned), and nothing changes.
     fn put_user(&self, user: NewUser, seen: Option<u64>) -> impl Future<Output = Result<UserTaken, AdminError>> + Send;
+}
+
+/// The part of [`AdminPort`] for virtual hosts and policies. A node without a majority refuses every call.
+pub trait VirtualHostPort {
+    /// Returns all virtual hosts and their policies, with every change that was answered before.
+    fn virtual_hosts(&self) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send {
+        not_served()
+    }
+
+    /// Replaces the managed settings and policies, and returns all virtual hosts as they are then.
+    fn declare_virtual_hosts(
+        &self,
+        _set: VirtualHostSet,
+        _seen: Option<u64>,
+    ) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send {
+        not_served()
+    }
+
+    /// Creates a virtual host, or replaces its settings.
+    fn put_virtual_host(&self, _host: VirtualHost) -> impl Future<Output = Result<(), AdminError>> + Send {
+        not_served()
+    }
+
+    /// Deletes a virtual host with all that is in it; succeeds where it does not exist.
+    fn remove_virtual_host(&self, _removal: VirtualHostRemoval) -> impl Future<Output = Result<(), AdminError>> + Send {
+        not_served()
+    }
+
+    /// Creates or replaces a policy.
+    fn put_policy(&self, _policy: PolicyDeclaration) -> impl Future<Output = Result<(), AdminError>> + Send {
+        not_served()
+    }
+
+    /// Deletes a policy; succeeds where it does not exist.
+    fn remove_policy(&self, _removal: PolicyRemoval) -> impl Future<Output = Result<(), AdminError>> + Send {
+        not_served()
+    }
+
+    /// Returns a queue with its effective attributes and its policies.
+    fn queue(&self, _lookup: QueueLookup) -> impl Future<Output = Result<QueueView, AdminError>> + Send {
+        not_served()
+    }
+}
+
+/// Answers as a node of a build without policies does.
+async fn not_served<T>() -> Result<T, AdminError> {
+    Err(AdminError::new(Reason::NotFound, "this is not a call that is served here"))
 }

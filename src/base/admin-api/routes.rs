@@ -69,3 +69,17 @@ pub const USERS: &str = "/admin/v1/users";
 
 /// `POST` a [`UsersAfter`](crate::UsersAfter): a [`UserList`](crate::UserList).
 pub const USERS_AFTER: &str = "/admin/v1/users/after";
+
+/// `GET`: a list of [`VirtualHostView`](crate::VirtualHostView). `PUT` a [`VirtualHostSet`](crate::VirtualHostSet): the same.
+pub const VIRTUAL_HOSTS: &str = "/admin/v1/virtual-hosts";
+
+/// `PUT` a [`VirtualHost`](crate::VirtualHost): 204. `DELETE` with a [`VirtualHostRemoval`](crate::VirtualHostRemoval) as its
+/// body: 204.
+pub const VIRTUAL_HOST: &str = "/admin/v1/virtual-host";
+
+/// `PUT` a [`PolicyDeclaration`](crate::PolicyDeclaration): 204. `DELETE` with a [`PolicyRemoval`](crate::PolicyRemoval) as its
+/// body: 204.
+pub const POLICY: &str = "/admin/v1/policy";
+
+/// `POST` a [`QueueLookup`](crate::QueueLookup): [`QueueView`](crate::QueueView).
+pub const QUEUE: &str = "/admin/v1/queue";

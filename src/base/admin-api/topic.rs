@@ -4,6 +4,8 @@ use std::num::{NonZeroU32, NonZeroUsize};
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Attributes, Effective};
+
 /// `PUT /admin/v1/topic`: the exchange, bindings and queues of one topic, all at once. Queues and bindings that an earlier
 /// declaration of the same owner had and this one has not are taken away: bindings always, queues only where they are empty
 /// and not `moving`.
@@ -89,6 +91,9 @@ pub struct QueueInTopic {
     pub name: String,
     /// The keys or patterns by which it is bound to the topic's exchange.
     pub routing_keys: Vec<String>,
+    /// Its attributes; none where none is set. An earlier build passes over them, so its [`TopicView`] lacks them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attributes: Option<Box<Attributes>>,
 }
 
 /// `DELETE /admin/v1/topic`.
@@ -196,4 +201,7 @@ pub struct QueueView {
     /// Its shard is not [led](crate::ClusterStatus::is_led), though a leader may be named still. An earlier build does not say it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits: bool,
+    /// What is in force for it; none where it has neither attributes nor a policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub effective: Option<Box<Effective>>,
 }

@@ -21,6 +21,22 @@ pub struct UserDeclaration {
     /// What it may do, at most once a virtual host; without any it can log in, and use no virtual host.
     #[serde(default)]
     pub permissions: Vec<Permission>,
+    /// Its topic permissions and limits. An earlier build passes over them.
+    #[serde(default, skip_serializing_if = "Restrictions::is_empty")]
+    pub restrictions: Restrictions,
+}
+
+impl UserDeclaration {
+    /// Returns what a node says of the user once it has taken all of this.
+    #[must_use]
+    pub fn declared(&self) -> UserDeclared {
+        UserDeclared {
+            owner: Some(self.owner.clone()),
+            password_version: self.password_version.clone(),
+            permissions: self.permissions.clone(),
+            restrictions: self.restrictions.clone(),
+        }
+    }
 }
 
 impl std::fmt::Debug for UserDeclaration {
@@ -43,6 +59,45 @@ pub struct Permission {
     #[serde(default)]
     pub write: String,
     /// What it may consume from, and bind queues to.
+    #[serde(default)]
+    pub read: String,
+}
+
+/// What narrows the permissions of a user.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Restrictions {
+    /// At most one for each exchange, in the order of virtual hosts and exchanges.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topic_permissions: Vec<TopicPermission>,
+    /// The most connections, on all nodes together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_connections: Option<u32>,
+    /// The most channels of all its connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_channels: Option<u32>,
+}
+
+impl Restrictions {
+    /// Returns whether nothing is restricted.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// The routing keys that a user may use with one topic exchange: regular expressions, of which an empty one matches no key.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicPermission {
+    /// The virtual host.
+    pub virtual_host: String,
+    /// The exchange, which need not exist.
+    pub exchange: String,
+    /// The keys that it may publish with.
+    #[serde(default)]
+    pub write: String,
+    /// The keys that it may bind with.
     #[serde(default)]
     pub read: String,
 }
@@ -119,4 +174,7 @@ pub struct UserDeclared {
     pub password_version: String,
     /// What it may do.
     pub permissions: Vec<Permission>,
+    /// Its topic permissions and limits. An earlier build passes over them.
+    #[serde(default, skip_serializing_if = "Restrictions::is_empty")]
+    pub restrictions: Restrictions,
 }

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeSet, num::NonZeroU32, time::Duration};
 
+use ferrymq_admin_api::Attributes;
 use kube::ResourceExt;
 
 use crate::{
     AdoptionPolicy, DeletionPolicy, ExchangeType, InvalidResource, Problem, Topic, TopicSpec, cluster::check_size,
-    sentence,
+    invalid::Fields, sentence,
 };
 
 /// A `Topic` whose every field was checked. Made by [`CheckedTopic::check`] only.
@@ -63,6 +64,8 @@ pub struct CheckedQueue {
     pub name: String,
     /// The keys or patterns that it is bound by: at least one.
     pub routing_keys: Vec<String>,
+    /// Its attributes; none where none is set.
+    pub attributes: Option<Box<Attributes>>,
 }
 
 impl CheckedTopic {
@@ -236,7 +239,8 @@ fn check_queues(spec: &TopicSpec, problems: &mut Vec<Problem>) -> Vec<CheckedQue
         } else {
             queue.routing_keys.clone()
         };
-        queues.push(CheckedQueue { name: queue.name.clone(), routing_keys });
+        let attributes = queue.attributes(&mut Fields::of(format!("spec.queues[{index}]"), problems)).boxed();
+        queues.push(CheckedQueue { name: queue.name.clone(), routing_keys, attributes });
     }
     queues
 }

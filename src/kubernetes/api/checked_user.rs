@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use ferrymq_admin_api::Restrictions;
 use kube::ResourceExt;
 use regex::RegexBuilder;
 
 use crate::{
     InvalidResource, PasswordSecret, PermissionSpec, Problem, User, UserDeletionPolicy, UserSpec,
-    checked_topic::is_text, sentence,
+    checked_topic::is_text, restrictions, sentence,
 };
 
 /// The most characters of an expression.
-const MOST_CHARACTERS: usize = 1024;
+pub(crate) const MOST_CHARACTERS: usize = 1024;
 /// The most bytes of memory of a compiled expression, as brokers have it.
 const MOST_BYTES: usize = 256 << 10;
 /// The same of all that a user has: the operator compiles them whenever it looks at the user, and looks at nobody else then.
@@ -37,6 +38,8 @@ pub struct CheckedUser {
     pub password: Option<PasswordSecret>,
     /// What it may do; each virtual host is there once.
     pub permissions: Vec<PermissionSpec>,
+    /// Its topic permissions and limits.
+    pub restrictions: Restrictions,
     /// What becomes of it when the resource goes.
     pub deletion_policy: UserDeletionPolicy,
 }
@@ -63,6 +66,7 @@ impl CheckedUser {
         }
         check_secret(spec, &mut problems);
         check_permissions(spec, &mut problems);
+        let restrictions = restrictions::check(spec, &mut problems);
         InvalidResource::unless_empty(problems)?;
         Ok(Self {
             resource: resource.name_any(),
@@ -73,6 +77,7 @@ impl CheckedUser {
             name,
             password: spec.password_secret.clone(),
             permissions: spec.permissions.clone(),
+            restrictions,
             deletion_policy: spec.deletion_policy,
         })
     }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ferrymq_admin_api::VirtualHostSet;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::ResourceExt;
 
 use crate::{
     BackupPlan, CertificateSource, ClusterTls, ImagePullPolicy, InvalidResource, ListenerPort, MessageQueue,
     MessageQueueSpec, NetworkPolicyMode, NetworkPolicySpec, PodTemplate, Problem, Quantity, ReclaimPolicy, RestorePlan,
-    TlsMode, UpgradePolicy, listener, sentence, tls,
+    TlsMode, UpgradePolicy, listener, sentence, tls, virtual_host,
 };
 
 /// A `MessageQueue` whose every field was checked. Made by [`Cluster::check`] only.
@@ -45,6 +46,9 @@ pub struct Cluster {
     pub backup: Option<BackupPlan>,
     /// What it begins with.
     pub restore: Option<RestorePlan>,
+    /// Its virtual hosts and policies, or what is wrong with them. That does not fail the check, as a wrong policy must not
+    /// keep the operator from looking after the brokers. [`parse_resources`](crate::parse_resources) does refuse it.
+    pub virtual_hosts: Result<VirtualHostSet, InvalidResource>,
     /// The operator changes nothing.
     pub paused: bool,
 }
@@ -161,6 +165,7 @@ impl Cluster {
             upgrade,
             backup,
             restore,
+            virtual_hosts: virtual_host::check(&spec.virtual_hosts),
             paused: spec.paused,
         })
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::sentence;
+
 /// One wrong field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -20,6 +22,48 @@ impl Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.field, self.sentence)
+    }
+}
+
+/// Collects the problems of the fields of one object.
+pub(crate) struct Fields<'a> {
+    path: String,
+    problems: &'a mut Vec<Problem>,
+}
+
+impl<'a> Fields<'a> {
+    pub(crate) fn of(path: String, problems: &'a mut Vec<Problem>) -> Self {
+        Self { path, problems }
+    }
+
+    /// Returns the collector for an item of a list of this object.
+    pub(crate) fn item(&mut self, list: &str, index: usize) -> Fields<'_> {
+        Fields::of(format!("{}.{list}[{index}]", self.path), self.problems)
+    }
+
+    /// Notes a problem unless the condition holds.
+    pub(crate) fn require(&mut self, field: &str, holds: bool, sentence: &str) {
+        if !holds {
+            self.problems.push(Problem::new(format!("{}.{field}", self.path), sentence));
+        }
+    }
+
+    /// Converts a field that is set, and notes a problem where that fails.
+    pub(crate) fn convert<T, U>(
+        &mut self,
+        field: &str,
+        value: Option<T>,
+        sentence: &str,
+        convert: impl FnOnce(T) -> Option<U>,
+    ) -> Option<U> {
+        let converted = convert(value?);
+        self.require(field, converted.is_some(), sentence);
+        converted
+    }
+
+    /// Converts a limit, which must not be negative.
+    pub(crate) fn limit<T, U: TryFrom<T>>(&mut self, field: &str, value: Option<T>) -> Option<U> {
+        self.convert(field, value, sentence::LIMIT, |value| U::try_from(value).ok())
     }
 }
 

@@ -13,6 +13,10 @@
 //! | `message_queue.rs`, `message_queue_status.rs` | [`MessageQueue`]: a cluster of brokers |
 //! | `topic.rs`, `topic_status.rs` | [`Topic`]: an exchange, its bindings and its queues |
 //! | `user.rs`, `user_status.rs` | [`User`]: who may log in, and what it may do |
+//! | `attributes.rs` | the attributes that a queue of a topic and a policy share, and their check |
+//! | `virtual_host.rs` | virtual hosts and policies of a cluster, and their check |
+//! | `restrictions.rs` | topic permissions and limits of a user, and their check |
+//! | `declaration.rs` | checked topics and users as the admin API takes them |
 //! | `backup.rs` | [`Backup`]: one backup of one cluster |
 //! | `backup_settings.rs` | where a cluster is archived, when backups are made, what a new one begins with |
 //! | `listener.rs`, `exposure.rs`, `tls.rs` | a cluster's ports for clients: what is spoken there, from where they are reached, TLS |
@@ -27,17 +31,20 @@
 //! | `examples/` | an example of each kind, which these pages show |
 //!
 //! Invariant: what the API server admits by its rules, the check admits, but for what only several resources together
-//! can tell, and the details of a crontab or of an IPv6 address; both say the same sentences.
+//! can tell, the details of a crontab or of an IPv6 address, and the bounds of attributes and policies; both say the same
+//! sentences. Attributes and policies have a plain schema and no rules, as these would cost too much in lists of lists.
 
 // KubeSchema repeats each type inside of a function, where `pub` reaches nobody.
 #![allow(unreachable_pub)]
 
+mod attributes;
 mod backup;
 mod backup_settings;
 mod checked_topic;
 mod checked_user;
 mod cluster;
 mod condition;
+mod declaration;
 mod exposure;
 mod generate;
 mod invalid;
@@ -48,6 +55,7 @@ mod network_policy;
 mod parse;
 mod quantity;
 mod reference;
+mod restrictions;
 #[cfg(test)]
 mod rules;
 mod sentence;
@@ -58,8 +66,10 @@ mod topic_status;
 mod upgrade;
 mod user;
 mod user_status;
+mod virtual_host;
 mod yaml;
 
+pub use attributes::{DeadLetterSpec, DeadLetterStrategySpec, OrderSpec, OverflowSpec};
 pub use backup::{Backup, BackupDeletionPolicy, BackupSpec, BackupStatus, BackupVerification, CheckedBackup};
 pub use backup_settings::{
     ArchiveSource, AzureDestination, BackupDestination, BackupPlan, BackupRetention, BackupSettings, GcsDestination,
@@ -84,6 +94,7 @@ pub use message_queue_status::{
 pub use network_policy::{NetworkPolicyMode, NetworkPolicySpec};
 pub use parse::{ParseError, Resource, parse_resources};
 pub use quantity::{InvalidQuantity, Quantity};
+pub use restrictions::{TopicPermissionSpec, UserLimits};
 pub use time_span::{InvalidTimeSpan, TimeSpan};
 pub use tls::{CertificateSource, ClusterTls, IssuerReference, Lives, TlsMode, TlsSpec};
 pub use topic::{
@@ -93,6 +104,7 @@ pub use topic_status::{TopicQueueStatus, TopicStatus};
 pub use upgrade::{Approval, MaintenanceWindow, UpgradePolicy, UpgradeSpec, Window};
 pub use user::{PasswordSecret, PermissionSpec, User, UserDeletionPolicy, UserSpec};
 pub use user_status::UserStatus;
+pub use virtual_host::{ApplyToSpec, PolicySpec, QueueTypeSpec, VirtualHostLimits, VirtualHostSpec};
 
 /// The API group.
 pub const GROUP: &str = "ferrymq.io";

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BackupSettings, ListenerSpec, MessageQueueStatus, NetworkPolicySpec, Quantity, RestoreSettings, TlsSpec,
-    UpgradeSpec, sentence,
+    UpgradeSpec, VirtualHostSpec, sentence,
 };
 
 /// What a cluster of brokers should be.
@@ -141,6 +141,13 @@ pub struct MessageQueueSpec {
     /// Settings of the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub config: Option<BrokerConfig>,
+
+    /// Virtual hosts with their limits and policies. `/` exists without being named. Changes restart nothing. A virtual host
+    /// that is taken out loses the settings and policies that it had from here, and keeps its queues and messages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_owned()]))]
+    pub virtual_hosts: Vec<VirtualHostSpec>,
 
     /// While it is true the operator changes nothing of this cluster; its status is kept up.
     #[serde(default)]

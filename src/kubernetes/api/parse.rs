@@ -125,6 +125,7 @@ fn read(document: &Node) -> Result<Resource, Wrong> {
         "MessageQueue" => {
             let resource: MessageQueue = typed(value)?;
             let checked = Cluster::check(&resource).map_err(|invalid| first(&invalid.problems))?;
+            checked.virtual_hosts.as_ref().map_err(|invalid| first(&invalid.problems))?;
             Ok(Resource::MessageQueue(Box::new(resource), Box::new(checked)))
         }
         "Topic" => {

@@ -214,3 +214,44 @@ pub(crate) const RESTORE_CLUSTER: &str = "restoreFrom.cluster is namespace and n
 pub(crate) const RESTORE_CHANGED: &str = "restoreFrom can only be said when the MessageQueue is made: nothing is restored into a cluster that is there; make a second MessageQueue instead";
 
 pub(crate) const RESTORE_TAKEN_OUT: &str = "restoreFrom cannot be taken out before the cluster is formed, as that would begin empty; leave it in until the MessageQueue is Ready, or delete the MessageQueue and make it again to begin with something else, or with nothing";
+
+pub(crate) const LIMIT: &str = "a limit must not be negative; leave it out for no limit";
+
+pub(crate) const MESSAGE_TTL: &str =
+    "messageTtl is a time of at most 3650d, such as 30s, 1h30m or 500ms (units d, h, m, s, ms)";
+
+pub(crate) const TIMEOUT: &str =
+    "this is a time from 1ms to 3650d, such as 30s, 1h30m or 500ms (units d, h, m, s, ms); leave it out for none";
+
+pub(crate) const DELAY: &str = "delay is a time of at most 366d, such as 30s, 1h30m or 500ms (units d, h, m, s, ms)";
+
+pub(crate) const MAX_LENGTH_BYTES: &str = "maxLengthBytes is a quantity, such as 512Mi";
+
+pub(crate) const MAX_PRIORITY: &str = "maxPriority must be between 0 and 255";
+
+pub(crate) const DELIVERY_LIMIT: &str = "deliveryLimit is a number from 0, or -1 for no limit";
+
+pub(crate) const EXCHANGE: &str = "the name of an exchange has at most 255 bytes and no line breaks";
+
+pub(crate) const VIRTUAL_HOSTS_TOO_MANY: &str = "the spec has at most 256 virtual hosts";
+
+pub(crate) const NAME_TWICE: &str = "this name is in the list twice; give each entry its own";
+
+pub(crate) const POLICIES_TOO_MANY: &str =
+    "the spec has at most 64 policies and 64 operator policies for each virtual host; use patterns";
+
+pub(crate) const POLICY_NAME: &str = "a policy's name has 1 to 255 bytes and no line breaks";
+
+pub(crate) const POLICY_EMPTY: &str = "this policy sets nothing for what it applies to; give it an attribute for queues, or alternateExchange for exchanges";
+
+pub(crate) const OPERATOR_POLICY: &str = "an operator policy sets only limits: messageTtl, expires, maxLength, maxLengthBytes, overflow and deliveryLimit; put this into a policy";
+
+pub(crate) const PATTERN: &str = "this is a regular expression of at most 1024 characters, such as ^orders\\.";
+
+pub(crate) const TOPIC_PERMISSIONS_TOO_MANY: &str = "a user has at most 64 topic permissions";
+
+pub(crate) const TOPIC_PERMISSION_EXCHANGE: &str =
+    "exchange is the name of a topic exchange: 1 to 255 bytes and no line breaks";
+
+pub(crate) const TOPIC_PERMISSION_TWICE: &str =
+    "two topic permissions are for the same exchange; write one, with both expressions joined by |";

@@ -39,6 +39,15 @@ impl TimeSpan {
         }
         if rest.is_empty() && !self.0.is_empty() { Ok(Duration::from_secs(seconds)) } else { Err(wrong()) }
     }
+
+    /// Returns its milliseconds, or none where it is no time. It may end with that unit here, as `1s500ms` does.
+    pub(crate) fn milliseconds(&self) -> Option<u64> {
+        let whole = |span: &Self| span.duration().ok()?.as_secs().checked_mul(1_000);
+        let Some(text) = self.0.strip_suffix("ms") else { return whole(self) };
+        let before = text.trim_end_matches(|character: char| character.is_ascii_digit());
+        let rest: u64 = text.strip_prefix(before)?.parse().ok()?;
+        if before.is_empty() { Some(rest) } else { whole(&Self(before.to_owned()))?.checked_add(rest) }
+    }
 }
 
 impl JsonSchema for TimeSpan {

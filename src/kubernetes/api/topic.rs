@@ -4,7 +4,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Quantity, TimeSpan, TopicStatus, sentence};
+use crate::{Quantity, TimeSpan, TopicStatus, attributes::with_attributes, sentence};
 
 /// What a topic should be.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -54,7 +54,7 @@ pub struct TopicSpec {
     #[x_kube(validation = Rule::new("self.size() > 0 && !self.startsWith('amq.') && !self.matches('[\\\\x00\\\\n\\\\r]')").message(sentence::TOPIC_NAME))]
     pub name: Option<String>,
 
-    /// Its virtual host.
+    /// Its virtual host: `/`, or one of `spec.virtualHosts` of its cluster.
     #[serde(default = "root")]
     #[schemars(length(max = 255))]
     #[x_kube(
@@ -94,7 +94,7 @@ pub struct TopicSpec {
     #[schemars(length(max = 256))]
     pub bindings: Vec<TopicBindingSpec>,
 
-    /// Its queues.
+    /// Its queues. All their attributes can be changed while they are used.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_owned()]))]
@@ -170,20 +170,22 @@ pub struct TopicBindingSpec {
     pub routing_key: String,
 }
 
-/// A queue of a topic.
-#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TopicQueueSpec {
-    /// Its name.
-    #[schemars(length(max = 255))]
-    #[x_kube(validation = Rule::new("self.size() > 0 && !self.startsWith('amq.') && !self.matches('[\\\\x00\\\\n\\\\r]')").message(sentence::QUEUE_NAME))]
-    pub name: String,
+with_attributes! {
+    /// A queue of a topic.
+    #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    pub struct TopicQueueSpec {
+        /// Its name.
+        #[schemars(length(max = 255))]
+        #[x_kube(validation = Rule::new("self.size() > 0 && !self.startsWith('amq.') && !self.matches('[\\\\x00\\\\n\\\\r]')").message(sentence::QUEUE_NAME))]
+        pub name: String,
 
-    /// The keys or patterns of the messages that it gets. Default: all messages of a topic or fanout exchange; of a direct
-    /// one those whose routing key is the queue's name.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 64), inner(length(max = 255)))]
-    pub routing_keys: Vec<String>,
+        /// The keys or patterns of the messages that it gets. Default: all messages of a topic or fanout exchange; of a direct
+        /// one those whose routing key is the queue's name.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        #[schemars(length(max = 64), inner(length(max = 255)))]
+        pub routing_keys: Vec<String>,
+    }
 }
 
 /// What becomes of a topic when its resource is deleted.

@@ -1,5 +1,7 @@
 //! What a topic is.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -43,6 +45,7 @@ pub struct TopicStatus {
 
 /// A queue of a topic, or a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct TopicQueueStatus {
     /// Its name.
     pub name: String,
@@ -53,4 +56,13 @@ pub struct TopicQueueStatus {
     /// The broker that leads it, by its number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<i64>,
+    /// The attributes that are in force: the result of the spec, policies, and the defaults of its type.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub attributes: BTreeMap<String, String>,
+    /// The policy that applies to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
+    /// The operator policy that applies to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operator_policy: Option<String>,
 }

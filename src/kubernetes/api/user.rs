@@ -4,7 +4,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{UserStatus, sentence};
+use crate::{TopicPermissionSpec, UserLimits, UserStatus, sentence};
 
 /// What a user should be.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -61,6 +61,17 @@ pub struct UserSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["virtualHost".to_owned()]))]
     pub permissions: Vec<PermissionSpec>,
 
+    /// The routing keys that it may use, by topic exchange. They narrow `permissions`: an exchange that is not named here takes
+    /// every key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["virtualHost".to_owned(), "exchange".to_owned()]))]
+    pub topic_permissions: Vec<TopicPermissionSpec>,
+
+    /// How much it may have open. Default: no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<UserLimits>,
+
     /// What becomes of the user when this resource is deleted.
     #[serde(default)]
     pub deletion_policy: UserDeletionPolicy,
@@ -86,7 +97,7 @@ fn password_key() -> String {
     "password".to_owned()
 }
 
-fn root() -> String {
+pub(crate) fn root() -> String {
     "/".to_owned()
 }
 

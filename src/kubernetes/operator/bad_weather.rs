@@ -13,6 +13,7 @@ mod stops;
 mod told;
 mod unreadable;
 mod verifications;
+mod virtual_hosts;
 mod widening;
 
 use std::{sync::Arc, time::Duration};

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::SystemTime};
 
 use ferrymq_admin_api::{
-    Client as AdminClient, ClusterStatus, InMemory, InMemoryAnswer, InMemoryCall, NodeStatus, NodeView, Phase,
-    QueueView, ShardView, TopicView,
+    Client as AdminClient, ClusterStatus, Effective, InMemory, InMemoryAnswer, InMemoryCall, NodeStatus, NodeView,
+    Phase, QueueView, ShardView, TopicView,
 };
 use ferrymq_api::{CheckedTopic, CheckedUser, Cluster, MessageQueue, Resource, Topic, User, parse_resources};
 use futures::channel::mpsc;
@@ -30,7 +30,6 @@ use crate::{
     },
     metrics::Stores,
     settings::Settings,
-    topic,
     watched::{Watched, resources},
 };
 
@@ -84,9 +83,13 @@ pub(crate) fn topic_view(topic: &CheckedTopic) -> TopicView {
         consumers: 1,
         leader: Some(1),
         waits: false,
+        effective: queue
+            .attributes
+            .clone()
+            .and_then(|it| Effective { attributes: *it, ..Effective::default() }.boxed()),
     });
     TopicView {
-        declaration: topic::declaration(topic),
+        declaration: topic.declaration(),
         in_sync: true,
         drift: String::new(),
         replicated: true,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use ferrymq_admin_api::{TopicName, TopicView};
+use ferrymq_admin_api::{Attributes, Effective, TopicName, TopicView};
 use ferrymq_api::Topic;
 
 use crate::index::name_of;
@@ -18,6 +18,9 @@ const FOR_EACH: usize = 4 << 10;
 
 /// What a text takes beside its characters, with its share of what it is in.
 const AROUND_TEXT: usize = 64;
+
+/// Bytes that attributes take at most, with the longest names of exchange, key and policies.
+const FOR_ATTRIBUTES: usize = size_of::<Effective>() + 4 * 255;
 
 /// The most partitions of a topic, and the longest name of one. A spec that claims more is invalid.
 const PARTITIONS: (usize, usize) = (1024, 255);
@@ -72,7 +75,8 @@ fn allowance(resource: &Topic) -> usize {
     let (most, longest) = PARTITIONS;
     let partitions = usize::try_from(spec.partitions).unwrap_or(0).min(most);
     let partition = (name_in_broker(resource).name.len() + "-1023".len()).min(longest) + AROUND_TEXT;
-    FOR_EACH + texts + partitions * partition
+    // A queue has declared and effective attributes, and a policy can give it the latter whatever the spec says.
+    FOR_EACH + texts + partitions * partition + 2 * spec.queues.len() * FOR_ATTRIBUTES
 }
 
 /// About how many bytes a topic takes.
@@ -86,7 +90,16 @@ pub(crate) fn weight(view: &TopicView) -> usize {
     let counted = view.queues.iter().chain(&view.partitions).map(|queue| &queue.name);
     // No real broker tells of queues that move.
     let texts = name.into_iter().chain(name).chain(own).chain(bindings).chain(queues).chain(counted).chain(&it.moving);
-    size_of::<TopicView>() + texts.map(|text| text.len() + AROUND_TEXT).sum::<usize>()
+    let declared =
+        it.queues.iter().filter_map(|queue| queue.attributes.as_deref()).map(|it| attributes_weight(it, [&None; 2]));
+    let effective = view.queues.iter().chain(&view.partitions).filter_map(|queue| queue.effective.as_deref());
+    let effective = effective.map(|it| attributes_weight(&it.attributes, [&it.policy, &it.operator_policy]));
+    size_of::<TopicView>() + texts.map(|text| text.len() + AROUND_TEXT).chain(declared).chain(effective).sum::<usize>()
+}
+
+fn attributes_weight(attributes: &Attributes, policies: [&Option<String>; 2]) -> usize {
+    let texts = [&attributes.dead_letter_exchange, &attributes.dead_letter_routing_key].into_iter().chain(policies);
+    size_of::<Effective>() + texts.flatten().map(String::len).sum::<usize>()
 }
 
 #[cfg(test)]
@@ -129,6 +142,9 @@ mod tests {
         let mut view = topic_view(&topic("{cluster: orders}"));
         view.declaration.moving.push("x".repeat(FOR_EACH));
         assert!(weight(&view) > FOR_EACH);
+        let mut view = topic_view(&topic("{cluster: orders, queues: [{name: a}]}"));
+        view.queues[0].effective = Effective { policy: Some("x".repeat(FOR_EACH)), ..Effective::default() }.boxed();
+        assert!(weight(&view) > FOR_EACH);
     }
 
     #[test]
@@ -148,9 +164,11 @@ mod tests {
                 consumers: 0,
                 leader: None,
                 waits: false,
+                effective: None,
             };
             let partitions = (0..resource.spec.partitions).map(partition).collect();
             let bytes = weight(&TopicView { partitions, ..topic_view(&topic(&spec)) });
+            let bytes = bytes + 2 * resource.spec.queues.len() * FOR_ATTRIBUTES;
             assert!((bytes..bytes + 2 * FOR_EACH).contains(&allowance(&resource)), "{fields}");
         }
     }

@@ -2,9 +2,10 @@
 
 use ferrymq_admin_api::{
     AdminError, Adoption, AsSeen, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus,
-    Configuration, Draining, Formation, Member, NewUser, NodeRemoval, NodeStatus, Owner, QueueInTopic, Safety,
-    ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
-    UserList, UserRemoval, UserView, UsersAfter, ZoneOfNode,
+    Configuration, Draining, Formation, Member, NewUser, NodeRemoval, NodeStatus, Owner, PolicyDeclaration,
+    PolicyRemoval, QueueInTopic, QueueLookup, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList,
+    TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserView, UsersAfter, VirtualHost,
+    VirtualHostRemoval, VirtualHostSet, VirtualHostView, ZoneOfNode,
 };
 use ferrymq_api::{CheckedUser, Resource, User, parse_resources};
 use serde::{Serialize, de::DeserializeOwned};
@@ -83,7 +84,7 @@ pub(crate) fn examples() -> Vec<Vec<u8>> {
 }
 
 /// What is read of each request and answer of the admin API, and of a broker's configuration.
-const CALLS: [fn(&[u8]); 27] = [
+const CALLS: [fn(&[u8]); 34] = [
     there_and_back::<AdminError>,
     there_and_back::<BackupRemoval>,
     there_and_back::<BackupRequest>,
@@ -110,6 +111,13 @@ const CALLS: [fn(&[u8]); 27] = [
     there_and_back::<UserView>,
     there_and_back::<UsersAfter>,
     there_and_back::<Vec<UserView>>,
+    there_and_back::<VirtualHost>,
+    there_and_back::<VirtualHostRemoval>,
+    there_and_back::<AsSeen<VirtualHostSet>>,
+    there_and_back::<Vec<VirtualHostView>>,
+    there_and_back::<PolicyDeclaration>,
+    there_and_back::<PolicyRemoval>,
+    there_and_back::<QueueLookup>,
     there_and_back::<ZoneOfNode>,
 ];
 
@@ -143,7 +151,11 @@ pub(crate) fn calls() -> Vec<Vec<u8>> {
         exchange_type: "topic".to_owned(),
         mirrors: Some(3),
         bindings: Vec::new(),
-        queues: vec![QueueInTopic { name: "paid".to_owned(), routing_keys: vec!["paid.*".to_owned()] }],
+        queues: vec![QueueInTopic {
+            name: "paid".to_owned(),
+            routing_keys: vec!["paid.*".to_owned()],
+            attributes: None,
+        }],
         log: None,
         moving: Vec::new(),
     };

@@ -7,9 +7,11 @@ use std::{
 
 use ferrymq_admin_api::{
     AdminError, AdminPort, BackupRemoval, BackupRequest, BackupState, BackupView, CatalogueView, ClusterStatus,
-    Draining, Formation, NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety,
-    ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
-    UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
+    Draining, Effective, Formation, NewUser, NodeRemoval, NodeStatus, Phase, PolicyDeclaration, PolicyRemoval,
+    PolicyView, QueueLookup, QueueView, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
+    TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval,
+    UserTaken, UserView, UsersAfter, VirtualHost, VirtualHostPort, VirtualHostRemoval, VirtualHostSet, VirtualHostView,
+    ZoneOfNode,
 };
 
 #[derive(Clone, Default)]
@@ -25,6 +27,7 @@ struct State {
     topics: Vec<TopicDeclaration>,
     users: Vec<String>,
     declared: Vec<UserView>,
+    hosts: Vec<VirtualHostView>,
     seen: Vec<Option<u64>>,
 }
 
@@ -222,9 +225,7 @@ impl AdminPort for FakeNode {
 
     async fn declare_user(&self, user: UserDeclaration, seen: Option<u64>) -> Result<UserView, AdminError> {
         self.formed().await?;
-        let UserDeclaration { name, owner, password_version, permissions, .. } = user;
-        let view =
-            UserView { name, declared: Some(UserDeclared { owner: Some(owner), password_version, permissions }) };
+        let view = UserView { declared: Some(user.declared()), name: user.name };
         self.state().seen.push(seen);
         self.state().declared.push(view.clone());
         Ok(view)
@@ -246,6 +247,61 @@ impl AdminPort for FakeNode {
         self.state().seen.push(seen);
         self.state().users.push(user.name);
         Ok(UserTaken { stamp: "stamp".to_owned() })
+    }
+}
+
+impl State {
+    fn policies(&mut self, host: &str) -> Result<&mut Vec<PolicyView>, AdminError> {
+        let found = self.hosts.iter_mut().find(|view| view.host.name == host);
+        found.map(|view| &mut view.policies).ok_or_else(|| AdminError::new(Reason::NotFound, "no such virtual host"))
+    }
+}
+
+impl VirtualHostPort for FakeNode {
+    async fn virtual_hosts(&self) -> Result<Vec<VirtualHostView>, AdminError> {
+        Ok(self.state().hosts.clone())
+    }
+
+    async fn declare_virtual_hosts(
+        &self,
+        set: VirtualHostSet,
+        seen: Option<u64>,
+    ) -> Result<Vec<VirtualHostView>, AdminError> {
+        let mut state = self.state();
+        state.seen.push(seen);
+        for wanted in set.hosts {
+            let policies = wanted.policies.into_iter().map(|policy| PolicyView { policy, managed: true }).collect();
+            state.hosts.push(VirtualHostView { host: wanted.host, managed: true, queues: 0, policies });
+        }
+        Ok(state.hosts.clone())
+    }
+
+    async fn put_virtual_host(&self, host: VirtualHost) -> Result<(), AdminError> {
+        self.state().hosts.push(VirtualHostView { host, managed: false, queues: 0, policies: Vec::new() });
+        Ok(())
+    }
+
+    async fn remove_virtual_host(&self, removal: VirtualHostRemoval) -> Result<(), AdminError> {
+        self.state().hosts.retain(|view| view.host.name != removal.name);
+        Ok(())
+    }
+
+    async fn put_policy(&self, put: PolicyDeclaration) -> Result<(), AdminError> {
+        self.state().policies(&put.virtual_host)?.push(PolicyView { policy: put.policy, managed: false });
+        Ok(())
+    }
+
+    async fn remove_policy(&self, removal: PolicyRemoval) -> Result<(), AdminError> {
+        self.state().policies(&removal.virtual_host)?.retain(|view| view.policy.name != removal.name);
+        Ok(())
+    }
+
+    async fn queue(&self, lookup: QueueLookup) -> Result<QueueView, AdminError> {
+        let first = self.state().policies(&lookup.virtual_host)?.first().map(|view| view.policy.clone());
+        let effective = first.and_then(|policy| {
+            Effective { attributes: policy.attributes, policy: Some(policy.name), ..Effective::default() }.boxed()
+        });
+        Ok(QueueView { name: lookup.name, messages: 0, consumers: 0, leader: Some(1), waits: false, effective })
     }
 }
 

@@ -3,9 +3,10 @@
 use axum::{extract::State, http::StatusCode};
 use ferrymq_admin_api::{
     AdminPort, AsSeen, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining, Formation,
-    NewUser, NodeRemoval, NodeStatus, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval,
-    TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval,
-    UserTaken, UserView, UsersAfter, ZoneOfNode,
+    NewUser, NodeRemoval, NodeStatus, PolicyDeclaration, PolicyRemoval, QueueLookup, QueueView, Reason,
+    RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval,
+    TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHost,
+    VirtualHostRemoval, VirtualHostSet, VirtualHostView, ZoneOfNode,
 };
 
 use crate::{
@@ -151,4 +152,54 @@ pub(crate) async fn put_user<P: AdminPort>(
     Json(AsSeen { declaration, seen }): Json<AsSeen<NewUser>>,
 ) -> Answer<Json<UserTaken>> {
     Ok(Json(port.put_user(declaration, seen).await?))
+}
+
+pub(crate) async fn virtual_hosts<P: AdminPort>(State(port): State<P>) -> Answer<Json<Vec<VirtualHostView>>> {
+    Ok(Json(port.virtual_hosts().await?))
+}
+
+pub(crate) async fn declare_virtual_hosts<P: AdminPort>(
+    State(port): State<P>,
+    Json(AsSeen { declaration, seen }): Json<AsSeen<VirtualHostSet>>,
+) -> Answer<Json<Vec<VirtualHostView>>> {
+    Ok(Json(port.declare_virtual_hosts(declaration, seen).await?))
+}
+
+pub(crate) async fn put_virtual_host<P: AdminPort>(
+    State(port): State<P>,
+    Json(host): Json<VirtualHost>,
+) -> Answer<StatusCode> {
+    port.put_virtual_host(host).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn remove_virtual_host<P: AdminPort>(
+    State(port): State<P>,
+    Json(removal): Json<VirtualHostRemoval>,
+) -> Answer<StatusCode> {
+    port.remove_virtual_host(removal).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn put_policy<P: AdminPort>(
+    State(port): State<P>,
+    Json(policy): Json<PolicyDeclaration>,
+) -> Answer<StatusCode> {
+    port.put_policy(policy).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn remove_policy<P: AdminPort>(
+    State(port): State<P>,
+    Json(removal): Json<PolicyRemoval>,
+) -> Answer<StatusCode> {
+    port.remove_policy(removal).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn queue<P: AdminPort>(
+    State(port): State<P>,
+    Json(lookup): Json<QueueLookup>,
+) -> Answer<Json<QueueView>> {
+    Ok(Json(port.queue(lookup).await?))
 }

@@ -35,6 +35,10 @@ pub fn router<P: AdminPort>(port: P, token: Token) -> Router {
         .route(routes::USER, put(handlers::declare_user::<P>).delete(handlers::remove_user::<P>))
         .route(routes::USERS, get(handlers::users::<P>).put(handlers::put_user::<P>))
         .route(routes::USERS_AFTER, post(handlers::users_after::<P>))
+        .route(routes::VIRTUAL_HOSTS, get(handlers::virtual_hosts::<P>).put(handlers::declare_virtual_hosts::<P>))
+        .route(routes::VIRTUAL_HOST, put(handlers::put_virtual_host::<P>).delete(handlers::remove_virtual_host::<P>))
+        .route(routes::POLICY, put(handlers::put_policy::<P>).delete(handlers::remove_policy::<P>))
+        .route(routes::QUEUE, post(handlers::queue::<P>))
         .method_not_allowed_fallback(not_served)
         // Also before the fallback, so that nobody learns without the token what is served here.
         .fallback(not_served)

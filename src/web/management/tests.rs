@@ -3,8 +3,9 @@
 use std::{net::SocketAddr, time::Duration};
 
 use ferrymq_admin_api::{
-    Adoption, Client, Draining, Formation, NewUser, NodeRemoval, Owner, Phase, Reason, RecoveryRequest, ShardRemoval,
-    TopicDeclaration, TopicRemoval, UserDeclaration, UserRemoval, ZoneOfNode, routes,
+    Adoption, Attributes, Client, Draining, Formation, HostInSet, NewUser, NodeRemoval, Owner, Phase, Policy,
+    PolicyDeclaration, PolicyRemoval, QueueLookup, Reason, RecoveryRequest, ShardRemoval, TopicDeclaration,
+    TopicRemoval, UserDeclaration, UserRemoval, VirtualHost, VirtualHostRemoval, VirtualHostSet, ZoneOfNode, routes,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -127,6 +128,7 @@ async fn every_call_of_the_client_is_answered() {
         password: "p".to_owned(),
         password_version: "1".to_owned(),
         permissions: Vec::new(),
+        restrictions: Default::default(),
     };
     let view = client.declare_user(&declaration).await.unwrap();
     assert_eq!(view.declared.as_ref().and_then(|declared| declared.owner.clone()), Some(declaration.owner));
@@ -139,6 +141,39 @@ async fn every_call_of_the_client_is_answered() {
     assert_eq!(client.users().await.unwrap(), []);
     client.hand_over().await.unwrap();
     assert!(node.handed_over());
+}
+
+#[tokio::test]
+async fn virtual_hosts_and_policies_are_put_as_a_set_and_one_by_one() {
+    let node = FakeNode::serving();
+    let served = Served::start(node.clone()).await;
+    let client = served.client();
+    let host = |name: &str| VirtualHost { name: name.to_owned(), max_queues: Some(9), ..VirtualHost::default() };
+    let attributes = Attributes { message_ttl: Some(90_500), ..Attributes::default() };
+    let policy = |name: &str| Policy { name: name.to_owned(), attributes: attributes.clone(), ..Policy::default() };
+    let set = VirtualHostSet { hosts: vec![HostInSet { host: host("shop"), policies: vec![policy("ttl")] }] };
+    assert!(set.is_in_force(&client.declare_virtual_hosts(&set).await.unwrap()));
+    assert_eq!(node.seen(), [Some(7)]);
+
+    let shop = || "shop".to_owned();
+    client.put_virtual_host(&host("trial")).await.unwrap();
+    client.put_policy(&PolicyDeclaration { virtual_host: shop(), policy: policy("by-hand") }).await.unwrap();
+    let views = client.virtual_hosts().await.unwrap();
+    assert_eq!((views.len(), views[0].policies.len()), (2, 2));
+    assert!(set.is_in_force(&views), "what was put by hand does not count");
+    assert!(!VirtualHostSet::default().is_in_force(&views), "an earlier set does");
+
+    let queue = client.queue(&QueueLookup { virtual_host: shop(), name: "work".to_owned() }).await.unwrap();
+    assert_eq!(queue.effective.unwrap().attributes.entries(), [("messageTtl", "1m30s500ms".to_owned())]);
+
+    client
+        .remove_policy(&PolicyRemoval { virtual_host: shop(), name: "ttl".to_owned(), operator: false })
+        .await
+        .unwrap();
+    client.remove_virtual_host(&VirtualHostRemoval { name: "trial".to_owned() }).await.unwrap();
+    let views = client.virtual_hosts().await.unwrap();
+    assert_eq!(views.len(), 1);
+    assert!(!set.is_in_force(&views));
 }
 
 #[tokio::test]

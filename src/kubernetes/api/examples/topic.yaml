@@ -12,7 +12,10 @@ spec:
   queues:
     - name: payments
       routingKeys: ["paid.*"]
+      deliveryLimit: 5
+      deadLetter: {exchange: "", routingKey: audit}
     - name: audit
+      messageTtl: 30d
   bindings:
     - {source: amq.topic, routingKey: "orders.#"}
   deletionPolicy: DeleteIfEmpty

@@ -212,7 +212,7 @@ fn bounds(schema: &Value) -> Vec<String> {
         ("maximum", "at most", ""),
     ];
     let bound = |(key, how, unit): (&str, &str, &str)| {
-        let number = schema[key].as_number()?.to_string();
+        let number = schema[key].as_f64()?.to_string();
         let unit = if number == "1" { unit.trim_end_matches('s') } else { unit };
         Some(format!("{how} {number} {unit}").trim().to_owned())
     };

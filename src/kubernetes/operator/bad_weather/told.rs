@@ -278,7 +278,12 @@ async fn a_user_that_is_back_with_the_volumes_is_removed_though_the_brokers_were
         replaced["metadata"]["uid"] = json!("q");
         for pod in [restarted, replaced] {
             let owner = Some(Owner { name: "shop/billing".to_owned(), uid: "gone".to_owned() });
-            let declared = UserDeclared { owner, password_version: "1".to_owned(), permissions: Vec::new() };
+            let declared = UserDeclared {
+                owner,
+                password_version: "1".to_owned(),
+                permissions: Vec::new(),
+                restrictions: Default::default(),
+            };
             broker.lock().unwrap().0.push(UserView { name: "billing".to_owned(), declared: Some(declared) });
             server.keep(path, pod);
             sleep(MINUTE).await;
@@ -373,7 +378,12 @@ async fn who_is_to_be_shut_out_is_also_while_the_spec_cannot_be() {
         assert_eq!(told(), ["new"], "once, as it is noted");
 
         let owner = Some(Owner { name: "shop/billing".to_owned(), uid: "gone".to_owned() });
-        let declared = UserDeclared { owner, password_version: "1".to_owned(), permissions: Vec::new() };
+        let declared = UserDeclared {
+            owner,
+            password_version: "1".to_owned(),
+            permissions: Vec::new(),
+            restrictions: Default::default(),
+        };
         broker.lock().unwrap().0.push(UserView { name: "billing".to_owned(), declared: Some(declared) });
         sleep(31 * MINUTE).await;
         assert!(broker.lock().unwrap().0.is_empty(), "whoever has its password gets in");

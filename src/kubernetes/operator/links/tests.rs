@@ -78,7 +78,11 @@ fn resource(name: &str, queues: usize) -> Topic {
     let mut resource = topic_resource("{cluster: orders}");
     resource.metadata.name = Some(name.to_owned());
     let keys: Vec<String> = (0..64).map(|key| format!("k{key}")).collect();
-    let queue = |at: usize| TopicQueueSpec { name: format!("{name}-queue-{at}"), routing_keys: keys.clone() };
+    let queue = |at: usize| TopicQueueSpec {
+        name: format!("{name}-queue-{at}"),
+        routing_keys: keys.clone(),
+        ..TopicQueueSpec::default()
+    };
     resource.spec.queues = (0..queues).map(queue).collect();
     resource
 }

@@ -29,7 +29,7 @@ use crate::{
         scale::Step,
         scaling, second_owner,
         trouble::Trouble,
-        unlabelled, volumes, zones,
+        unlabelled, virtual_hosts, volumes, zones,
     },
     names,
     own_brokers::recorded_id,
@@ -61,6 +61,8 @@ pub(crate) struct Done {
     pub(crate) growth_refused: Option<String>,
     /// What the API server did not give or take.
     pub(crate) setback: Option<Trouble>,
+    /// Whether the brokers have the virtual hosts of the spec.
+    pub(crate) virtual_hosts: virtual_hosts::Outcome,
 }
 
 /// What was done before something did not go on is noted as well.
@@ -158,6 +160,7 @@ pub(crate) async fn look_after(
         aside("backups", cluster, context, done, backups).await;
     }
     tell_who_may_log_in(resource, &own, observed, context, done).await;
+    done.virtual_hosts = virtual_hosts::reconcile(resource, cluster, &own, observed, context).await;
 }
 
 /// What is done for brokers that run while nothing else can be: who may log in does not depend on the spec or on the StatefulSet,

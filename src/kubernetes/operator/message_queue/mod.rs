@@ -58,6 +58,7 @@ mod unnamed_image;
 pub(crate) mod update;
 mod validate;
 mod verdict;
+mod virtual_hosts;
 mod volumes;
 mod widening;
 mod writers;
@@ -261,7 +262,7 @@ fn is_left_alone(cluster: &Cluster, observed: &Observed) -> bool {
 
 /// When to look again, if no watch says so before.
 fn look_again(resource: &MessageQueue, status: &MessageQueueStatus, plan: &Plan, done: &Done) -> Duration {
-    if done.formation.is_some() {
+    if done.formation.is_some() || done.virtual_hosts == virtual_hosts::Outcome::RecordFirst {
         return AT_ONCE;
     }
     let holds = |kind: ConditionType| {

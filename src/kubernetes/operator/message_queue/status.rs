@@ -23,6 +23,7 @@ use crate::{
         trouble::Trouble,
         update::{Gate, Update},
         verdict::{self, Verdict, judge},
+        virtual_hosts,
     },
     names,
 };
@@ -40,7 +41,8 @@ pub(crate) fn of(
     let serving = (0..plan.scale.replicas).filter(|ordinal| observed.serves(*ordinal)).count();
     let formation =
         done.formation.clone().or_else(|| before.formation.clone()).map(|record| with_told_mirrors(record, observed));
-    let verdicts = judge(cluster, observed, plan, done, formation.as_ref());
+    let mut verdicts = judge(cluster, observed, plan, done, formation.as_ref());
+    virtual_hosts::report(resource, cluster, &done.virtual_hosts, &mut verdicts);
     let versions: BTreeSet<&str> = nodes.iter().filter_map(|node| node.version.as_deref()).collect();
     let version = versions.into_iter().collect::<Vec<_>>().join(", ");
     let view = observed.view.as_ref();
@@ -112,6 +114,7 @@ pub(crate) fn of_obstacle(resource: &MessageQueue, observed: &Observed, obstacle
         (ConditionType::RestoreVerified, of_backups),
         (ConditionType::ReplicationHealthy, of_mirrors),
         (ConditionType::StorageReady, of_mirrors),
+        (ConditionType::VirtualHostsInSync, "virtual hosts are not looked at, for the reason that Ready gives"),
     ];
     for (kind, why) in unseen {
         let unknown = condition(&status.conditions, kind, None, Reason::Unknown, why, resource.metadata.generation);

@@ -5,8 +5,8 @@ use std::{cell::RefCell, sync::Arc};
 use bytes::Bytes;
 use ferrymq_admin_api::{
     AdminError, CatalogueView, Client, ClusterStatus, Draining, Formation, InMemory, InMemoryAnswer, InMemoryCall,
-    NodeRemoval, NodeStatus, NodeView, Phase, Reason, Safety, ShardView, UserDeclaration, UserDeclared, UserList,
-    UserRemoval, UserView, UsersAfter, ZoneOfNode, routes,
+    NodeRemoval, NodeStatus, NodeView, Phase, Reason, Safety, ShardView, UserDeclaration, UserList, UserRemoval,
+    UserView, UsersAfter, ZoneOfNode, routes,
 };
 use http::{Method, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
@@ -249,9 +249,7 @@ impl World {
 
     fn declare_user(&mut self, asked: &Process, user: UserDeclaration) -> Result<UserView, AdminError> {
         let cluster = self.led_cluster_of(asked)?;
-        let UserDeclaration { name, owner, password_version, permissions, .. } = user;
-        let view =
-            UserView { name, declared: Some(UserDeclared { owner: Some(owner), password_version, permissions }) };
+        let view = UserView { declared: Some(user.declared()), name: user.name };
         cluster.users.retain(|other| other.name != view.name);
         cluster.users.push(view.clone());
         Ok(view)

@@ -12,12 +12,13 @@ use crate::{
     error::{ReconcileError, chain},
     links::Link,
     topic::{
+        attributes,
         dereference::{Observed, left_behind},
         farewell::farewell,
         heirs::Heirs,
         leftovers::warn_of_leftovers,
         moves,
-        plan::{Declare, Plan, declaration, next},
+        plan::{Declare, Plan, next},
     },
 };
 
@@ -43,6 +44,9 @@ pub(crate) async fn carry_out(
             // Only where something was put right: else two that name each other's exchanges could wake each other for ever.
             if view.in_sync && link.view.as_ref().is_none_or(|before| !before.in_sync) {
                 context.links.announce_exchange(topic).await;
+            }
+            if attributes::were_ignored(topic, &view) {
+                return Plan::BrokersTooOld;
             }
             let (reason, note) = match &declare.drift {
                 Some(drift) => ("TopicDrifted", format!("mended: {drift}")),
@@ -108,7 +112,7 @@ async fn declare_topic(
     declare: &Declare,
     moving: &[String],
 ) -> Result<TopicView, CallError> {
-    let wanted = declaration(topic);
+    let wanted = topic.declaration();
     let sent = |declaration: &TopicDeclaration| TopicDeclaration { moving: moving.to_vec(), ..declaration.clone() };
     if declare.declaration != wanted {
         // It may have been taken over since it was seen: declaring less would give up the queues that it has got.
@@ -229,7 +233,7 @@ async fn declare_last_edit(
 ) -> Option<Arc<TopicView>> {
     let (Ok(topic), Some(view)) = (CheckedTopic::check(resource), &link.view) else { return None };
     let told = &view.declaration;
-    if told.owner.uid != topic.uid || *told == declaration(&topic) {
+    if told.owner.uid != topic.uid || *told == topic.declaration() {
         return None;
     }
     let outcome = carry_out(resource, &topic, observed, next(&topic, observed), context).await;
@@ -518,7 +522,7 @@ mod tests {
             let named = topic("{cluster: orders, deletionPolicy: Retain}");
             let resource = topic_resource(&spec(edit));
             assert_eq!(remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap(), None);
-            let expected = if is_told { vec![Some(declaration(&topic(&spec(edit)))), None] } else { vec![None] };
+            let expected = if is_told { vec![Some(topic(&spec(edit)).declaration()), None] } else { vec![None] };
             assert_eq!(*calls.lock().unwrap(), expected, "{edit}");
         }
     }
@@ -549,7 +553,7 @@ mod tests {
             let resource = topic_resource(&spec(edit));
             let waits = remove(&resource, &named, &observed, &context_with_users(Vec::new())).await.unwrap();
             assert_eq!(matches!(waits, Some(Plan::NotEmpty(_))), refusal == Refusal::NotEmpty, "{waits:?}");
-            let expected = if is_told { vec![None, Some(declaration(&topic(&spec(edit))))] } else { vec![None] };
+            let expected = if is_told { vec![None, Some(topic(&spec(edit)).declaration())] } else { vec![None] };
             assert_eq!(*calls.lock().unwrap(), expected, "{edit}, {refusal:?}");
         }
     }

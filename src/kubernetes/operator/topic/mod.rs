@@ -1,6 +1,7 @@
 //! A reconcile of a `Topic`.
 
 mod apply;
+mod attributes;
 mod dereference;
 mod farewell;
 mod heirs;
@@ -14,10 +15,7 @@ pub(crate) use dereference::{is_neighbour, successors, wanting_queues};
 pub(crate) use namespaces::Namespaces;
 pub(crate) use status::is_to_be_looked_at;
 #[cfg(test)]
-pub(crate) use {
-    plan::{Plan as TopicPlan, declaration},
-    status::of as status_of,
-};
+pub(crate) use {plan::Plan as TopicPlan, status::of as status_of};
 
 use std::{sync::Arc, time::Duration};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ferrymq_admin_api::{Adoption, Owner, QueueInTopic, TopicBinding, TopicDeclaration, TopicLog, TopicView};
-use ferrymq_api::{AdoptionPolicy, CheckedTopic};
+use ferrymq_admin_api::{Adoption, TopicDeclaration, TopicView};
+use ferrymq_api::CheckedTopic;
 
 use crate::{
     cluster_state::{Formed, NotUsable},
@@ -29,6 +29,8 @@ pub(crate) enum Plan {
     Incompatible(String),
     /// The broker lacks something that the spec names, which may be on its way: the exchange of a `Topic` that was applied with it.
     Lacks(String),
+    /// The broker has taken the topic without the attributes of its queues.
+    BrokersTooOld,
     /// Its deletion waits, because it is not empty.
     NotEmpty(String),
     /// Nothing is changed while the cluster is paused.
@@ -84,7 +86,7 @@ pub(crate) fn next(topic: &CheckedTopic, observed: &Observed) -> Plan {
     if paused {
         return Plan::Paused(link.view.clone());
     }
-    let wanted = declaration(topic);
+    let wanted = topic.declaration();
     match &link.view {
         Some(view) if view.in_sync && view.declaration == wanted => {
             Plan::Settled { view: Arc::clone(view), default_mirrors }
@@ -129,36 +131,6 @@ fn inherited(mut wanted: TopicDeclaration, before: &TopicDeclaration) -> TopicDe
     wanted.queues.retain(|queue| before.queues.iter().any(|had| had.name == queue.name));
     wanted.log.clone_from(&before.log);
     TopicDeclaration { adoption: Adoption::AdoptIfCompatible, ..wanted }
-}
-
-pub(crate) fn declaration(topic: &CheckedTopic) -> TopicDeclaration {
-    TopicDeclaration {
-        virtual_host: topic.virtual_host.clone(),
-        name: topic.name.clone(),
-        owner: Owner { name: topic.full_name(), uid: topic.uid.clone() },
-        adoption: match topic.adoption {
-            AdoptionPolicy::AdoptIfCompatible => Adoption::AdoptIfCompatible,
-            AdoptionPolicy::Refuse => Adoption::Refuse,
-        },
-        exchange_type: topic.exchange_type.as_str().to_owned(),
-        mirrors: topic.mirrors,
-        bindings: topic
-            .bindings
-            .iter()
-            .map(|(source, key)| TopicBinding { source: source.clone(), routing_key: key.clone() })
-            .collect(),
-        queues: topic
-            .queues
-            .iter()
-            .map(|queue| QueueInTopic { name: queue.name.clone(), routing_keys: queue.routing_keys.clone() })
-            .collect(),
-        log: topic.log.map(|log| TopicLog {
-            partitions: log.partitions,
-            max_age_milliseconds: log.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-            max_bytes: log.bytes,
-        }),
-        moving: Vec::new(),
-    }
 }
 
 #[cfg(test)]

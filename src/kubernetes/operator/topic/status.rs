@@ -7,13 +7,16 @@ use kube::{Api, ResourceExt, api::PostParams, runtime::events::EventType};
 use crate::{
     context::Context,
     error::ReconcileError,
-    topic::plan::{Plan, declaration},
+    topic::{attributes, plan::Plan},
 };
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
 const BINDS_NOTHING: &str = "spec.bindings: they lead only to queues, not to partitions, and there is no queue, so this topic \
     keeps nothing of what those exchanges get; add one to spec.queues, or take the bindings out. The rest of the topic serves";
+
+const TOO_OLD: &str = "the brokers do not know the attributes in spec.queues, so the queues serve without them; upgrade the \
+    brokers, see UpdateComplete of the MessageQueue";
 
 /// Writes the status where it says something new. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
@@ -80,7 +83,10 @@ pub(crate) fn is_to_be_looked_at(resource: &Topic, before: Option<&TopicView>, n
         (view.declaration.clone(), view.in_sync, view.drift.clone(), view.replicated, view.fewer_mirrors, leaders)
     };
     let counted = |status: &TopicStatus| (status.messages, status.consumers);
-    said(before) != said(now) || resource.status.as_ref().map(counted) != Some((messages(now), consumers(now)))
+    let same_attributes = queues(before).map(|queue| &queue.effective).eq(queues(now).map(|queue| &queue.effective));
+    !same_attributes
+        || said(before) != said(now)
+        || resource.status.as_ref().map(counted) != Some((messages(now), consumers(now)))
 }
 
 /// A queue without a leader is not counted: the broker says 0 of it, whatever it has.
@@ -134,11 +140,16 @@ pub(crate) fn of(resource: &Topic, topic: Option<&CheckedTopic>, plan: &Plan) ->
 }
 
 fn told(queue: &QueueView) -> TopicQueueStatus {
+    let effective = queue.effective.as_deref();
+    let attributes = effective.into_iter().flat_map(|it| it.attributes.entries());
     TopicQueueStatus {
         name: queue.name.clone(),
         messages: big(queue.messages),
         consumers: small(queue.consumers),
         leader: queue.leader.map(big),
+        attributes: attributes.map(|(name, value)| (name.to_owned(), value)).collect(),
+        policy: effective.and_then(|it| it.policy.clone()),
+        operator_policy: effective.and_then(|it| it.operator_policy.clone()),
     }
 }
 
@@ -167,9 +178,10 @@ fn judge(topic: Option<&CheckedTopic>, plan: &Plan) -> Vec<Verdict> {
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
         // Not stalled: Flux gives up at the first resource that is, and no order is kept among those that are applied together.
         Plan::Lacks(why) => waiting(Reason::Progressing, why),
+        Plan::BrokersTooOld => waiting(Reason::BrokersTooOld, TOO_OLD),
         Plan::Declare(_) => waiting(Reason::Progressing, "the broker is being told"),
         // A view is in sync with what the brokers were told last, which may be an earlier spec, or that of another resource.
-        Plan::Paused(Some(view)) if topic.is_some_and(|topic| view.declaration == declaration(topic)) => {
+        Plan::Paused(Some(view)) if topic.is_some_and(|topic| view.declaration == topic.declaration()) => {
             settled(topic, view, true)
         }
         Plan::Paused(_) => waiting(Reason::Paused, "the cluster is paused: nothing is changed until it is not"),
@@ -228,8 +240,12 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
         };
         (ConditionType::Replicated, Some(false), Reason::UnderReplicated, message)
     };
+    let finding = attributes::compare(view);
     let ready = match (view.in_sync, !leaderless.is_empty()) {
-        (true, false) => (ConditionType::Ready, Some(true), Reason::Declared, format!("topic {name} serves")),
+        (true, false) => match finding.as_ref().filter(|finding| finding.blocks) {
+            Some(finding) => (ConditionType::Ready, Some(false), finding.reason, finding.message.clone()),
+            None => (ConditionType::Ready, Some(true), Reason::Declared, format!("topic {name} serves")),
+        },
         (false, _) => (ConditionType::Ready, Some(false), Reason::Drifted, in_sync.3.clone()),
         (true, true) => (ConditionType::Ready, Some(false), Reason::UnderReplicated, replicated.3.clone()),
     };
@@ -245,13 +261,17 @@ fn settled(topic: Option<&CheckedTopic>, view: &TopicView, paused: bool) -> Vec<
         (false, Some(true)) => (Some(false), Reason::Settled, "there is nothing to do".to_owned()),
         (false, _) => (Some(true), Reason::Progressing, ready.3.clone()),
     };
-    vec![
+    let mut verdicts = vec![
         ready,
         (ConditionType::Reconciling, reconciling.0, reconciling.1, reconciling.2),
         (ConditionType::Stalled, Some(false), Reason::NothingInTheWay, "nothing is in the way".to_owned()),
         in_sync,
         replicated,
-    ]
+    ];
+    if let Some(attributes::Finding { reason, message, .. }) = finding {
+        verdicts.push((ConditionType::AttributesInForce, Some(reason == Reason::Declared), reason, message));
+    }
+    verdicts
 }
 
 #[cfg(test)]

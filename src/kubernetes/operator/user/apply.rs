@@ -50,10 +50,10 @@ pub(crate) async fn carry_out(
 ) -> Plan {
     let Plan::Declare(declare) = plan else { return plan };
     let Some(link) = &observed.link else { return Plan::ClusterNotReady(observed.silence.clone()) };
-    let outcome = declare_user(user, link, &declare).await;
+    let outcome = declare_whole(user, link, &declare).await;
     context.user_links.forget(&user.namespace, &user.cluster);
     match outcome {
-        Ok(_) => {
+        Ok(()) => {
             let (name, cluster) = (&user.name, &user.cluster);
             let (reason, note) = match declare.why {
                 Why::New => ("UserDeclared", format!("cluster {cluster} has user {name} as it is asked for")),
@@ -65,9 +65,8 @@ pub(crate) async fn carry_out(
             context.tell(resource, EventType::Normal, reason, "Declare", note).await;
             declare.then
         }
-        Err(error) => {
-            let outcome = refused(user, &error);
-            if matches!(outcome, Plan::Invalid(_) | Plan::VirtualHostNotFound(_))
+        Err(outcome) => {
+            if matches!(outcome, Plan::Invalid(_) | Plan::VirtualHostNotFound(_) | Plan::BrokersTooOld)
                 && let Some(declaration) = only_password(user, observed, &declare.declaration)
             {
                 tell_password(resource, user, link, &declaration, context).await;
@@ -95,6 +94,22 @@ async fn tell_password(
         }
         Err(error) => tracing::warn!(%cluster, user = %name, error = %chain(&error), "the old password still counts"),
     }
+}
+
+/// Declares a user with its restrictions or not at all. An old broker would pass over them, and let the user do more than the
+/// spec allows. It is known by not listing virtual hosts, which came with the same version.
+async fn declare_whole(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<(), Plan> {
+    let restrictions = &declare.declaration.restrictions;
+    if !restrictions.is_empty() {
+        match link.client.virtual_hosts().await {
+            Ok(_) | Err(CallError::TooLarge { .. }) => {}
+            Err(CallError::Refused(refusal)) if refusal.reason == Refusal::NotFound => return Err(Plan::BrokersTooOld),
+            Err(error) => return Err(refused(user, &error)),
+        }
+    }
+    let view = declare_user(user, link, declare).await.map_err(|error| refused(user, &error))?;
+    let taken = view.declared.map(|declared| declared.restrictions).unwrap_or_default();
+    if taken == *restrictions { Ok(()) } else { Err(Plan::BrokersTooOld) }
 }
 
 async fn declare_user(user: &CheckedUser, link: &UserLink, declare: &Declare) -> Result<UserView, CallError> {
@@ -196,8 +211,9 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use bytes::Bytes;
-    use ferrymq_admin_api::{AdminError, InMemory, InMemoryAnswer, InMemoryCall, Owner, UserDeclared};
+    use ferrymq_admin_api::{AdminError, InMemory, InMemoryAnswer, InMemoryCall, Owner, UserDeclared, routes};
     use http::{Method, StatusCode};
+    use serde_json::json;
 
     use super::*;
     use crate::fixture::{context_with_users, formed, user, user_resource};
@@ -235,6 +251,7 @@ mod tests {
             password: "new".to_owned(),
             password_version: "u/1".to_owned(),
             permissions: Vec::new(),
+            restrictions: Default::default(),
         };
         let declare = Declare { declaration, why: Why::New, stale_owner: Some("gone".to_owned()), then: Plan::Settled };
         let outcome = declare_user(&user("{cluster: orders}"), &link, &declare).await;
@@ -271,6 +288,7 @@ mod tests {
                 owner: (!owner.is_empty()).then(|| Owner { name: "shop/billing".to_owned(), uid: owner.to_owned() }),
                 password_version: version.to_owned(),
                 permissions: Vec::new(),
+                restrictions: Default::default(),
             };
             let observed = Observed {
                 cluster: formed(),
@@ -289,6 +307,36 @@ mod tests {
             let (reason, note) = farewell(&user(&spec), &observed, policy == "Delete");
             assert_eq!(reason, if is_removed { "UserRemoved" } else { "UserNotOwned" }, "{note}");
             assert_eq!(note.contains("it stays"), !is_removed && owner != "gone", "{note}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_restricted_user_is_not_declared_to_brokers_that_would_ignore_its_restrictions() {
+        let user = user("{cluster: orders, permissions: [{write: .*}], topicPermissions: [{exchange: events}]}");
+        for is_old in [true, false] {
+            let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let (status, body) = match call.route {
+                    routes::VIRTUAL_HOSTS if is_old => {
+                        (StatusCode::NOT_FOUND, json!(AdminError::new(Refusal::NotFound, "no such call")))
+                    }
+                    routes::VIRTUAL_HOSTS => (StatusCode::OK, json!([])),
+                    routes::CATALOGUE => (StatusCode::OK, json!({"entry": 1})),
+                    _ => {
+                        assert!(!is_old, "it could publish with every key");
+                        let told: UserDeclaration = serde_json::from_slice(&call.body).unwrap();
+                        (StatusCode::OK, json!({"name": told.name, "declared": told.declared()}))
+                    }
+                };
+                Box::pin(std::future::ready(Some((status, Bytes::from(body.to_string())))))
+            });
+            let link = UserLink { client: UserLink::to_nobody().client.answered_by(broker), has_too_many: false };
+            let declare = Declare {
+                declaration: user.declaration("secret", "1"),
+                why: Why::New,
+                stale_owner: None,
+                then: Plan::Settled,
+            };
+            assert!(declare_whole(&user, &link, &declare).await.err() == is_old.then_some(Plan::BrokersTooOld));
         }
     }
 }

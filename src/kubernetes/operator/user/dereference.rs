@@ -265,7 +265,12 @@ mod tests {
         (stranger.metadata.namespace, stranger.metadata.uid) = (Some("elsewhere".to_owned()), Some("0".to_owned()));
         let context = context_with_users(vec![user_resource(spec), waited, stranger]);
         let owner = Some(Owner { name: "shop/billing".to_owned(), uid: "before".to_owned() });
-        let declared = UserDeclared { owner, password_version: "1".to_owned(), permissions: Vec::new() };
+        let declared = UserDeclared {
+            owner,
+            password_version: "1".to_owned(),
+            permissions: Vec::new(),
+            restrictions: Default::default(),
+        };
         let mut view = UserView { name: "billing".to_owned(), declared: Some(declared) };
         assert_eq!(rival(&user(spec), None, &context).as_deref(), Some("shop/waited"));
         assert_eq!(rival(&user(spec), Some(&view), &context), None);

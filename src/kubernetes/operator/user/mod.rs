@@ -69,6 +69,7 @@ async fn step(resource: &User, context: &Context) -> Result<Step, ReconcileError
         return hold(&resource, context).await;
     }
     let outcome = apply::carry_out(&resource, &user, &observed, plan, context).await;
+    let outcome = plan::awaiting_hosts(outcome, &user, &observed);
     let settled = status::publish(&resource, Some(&user), &outcome, context).await?;
     if let Some(error) = refusal {
         return Err(error);
@@ -128,10 +129,11 @@ async fn follow_password(resource: &User, context: &Context) -> Result<Step, Rec
     Ok(if outcome.is_settled() { rest } else { Step::Waits })
 }
 
-/// The user, where all but its permissions can be.
+/// The user, where all but its permissions and limits can be.
 fn without_permissions(resource: &User) -> Option<CheckedUser> {
     let mut named = resource.clone();
     named.spec.permissions.clear();
+    (named.spec.topic_permissions, named.spec.limits) = (Vec::new(), None);
     CheckedUser::check(&named).ok()
 }
 
@@ -145,6 +147,7 @@ async fn let_go(resource: &User, context: &Context) -> Result<Step, ReconcileErr
     // Its cluster and its name are what they were.
     let mut named = resource.clone();
     (named.spec.permissions, named.spec.password_secret) = (Vec::new(), None);
+    (named.spec.topic_permissions, named.spec.limits) = (Vec::new(), None);
     if let Ok(user) = CheckedUser::check(&named) {
         let mut observed = dereference::for_removal(&user, context).await?;
         let mut waits = None;

@@ -125,7 +125,12 @@ mod tests {
 
     fn known(name: &str, uid: Option<&str>) -> UserView {
         let owner = uid.map(|uid| Owner { name: format!("shop/{name}"), uid: uid.to_owned() });
-        let declared = UserDeclared { owner, password_version: "u/1".to_owned(), permissions: Vec::new() };
+        let declared = UserDeclared {
+            owner,
+            password_version: "u/1".to_owned(),
+            permissions: Vec::new(),
+            restrictions: Default::default(),
+        };
         UserView { name: name.to_owned(), declared: Some(declared) }
     }
 

@@ -1,6 +1,6 @@
 //! What may happen to a user now. Pure.
 
-use ferrymq_admin_api::{Owner, Permission, UserDeclaration, UserDeclared};
+use ferrymq_admin_api::{Permission, UserDeclaration, UserDeclared};
 use ferrymq_api::CheckedUser;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
@@ -44,6 +44,8 @@ pub(crate) enum Plan {
     PasswordMissing(String),
     /// A virtual host is not there.
     VirtualHostNotFound(String),
+    /// The brokers do not know topic permissions and limits.
+    BrokersTooOld,
     /// Nothing is changed while the cluster is paused; the broker has what is asked for, or not.
     Paused(bool),
     /// The Secret for its clients is to be written.
@@ -192,7 +194,8 @@ fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan
     let kept = Password { text: random(MADE), version: declared.password_version.clone() };
     let mut declaration = declaration(user, &kept);
     let permitted = withheld::without_additions(&declaration.permissions, &declared.permissions);
-    if permitted != declaration.permissions
+    let restricted = withheld::still_restricted(&declaration.restrictions, &declared.restrictions);
+    if (permitted != declaration.permissions || restricted != declaration.restrictions)
         && let Plan::PasswordMissing(why)
         | Plan::NameTaken(why)
         | Plan::ClusterNotReady(why)
@@ -201,9 +204,8 @@ fn only_permissions(user: &CheckedUser, observed: &Observed, obstacle: &mut Plan
         why.push_str("; ");
         why.push_str(withheld::SENTENCE);
     }
-    declaration.permissions = permitted;
-    let is_due = declaration.permissions != declared.permissions;
-    is_due.then(|| {
+    (declaration.permissions, declaration.restrictions) = (permitted, restricted);
+    changes_rights(&declaration, declared).then(|| {
         Plan::Declare(Box::new(Declare { declaration, why: Why::Permissions, stale_owner: None, then: Plan::Settled }))
     })
 }
@@ -222,8 +224,31 @@ pub(crate) fn only_password(
     refused: &UserDeclaration,
 ) -> Option<UserDeclaration> {
     let declared = in_force(user, observed)?;
-    let is_due = declared.password_version != refused.password_version && declared.permissions != refused.permissions;
-    is_due.then(|| UserDeclaration { permissions: declared.permissions.clone(), ..refused.clone() })
+    let is_due = declared.password_version != refused.password_version && changes_rights(refused, declared);
+    is_due.then(|| UserDeclaration {
+        permissions: declared.permissions.clone(),
+        restrictions: declared.restrictions.clone(),
+        ..refused.clone()
+    })
+}
+
+fn changes_rights(declaration: &UserDeclaration, declared: &UserDeclared) -> bool {
+    declaration.permissions != declared.permissions || declaration.restrictions != declared.restrictions
+}
+
+/// Turns a missing virtual host into a wait where the cluster's spec names it: resources that are applied together come in any
+/// order, and Flux gives up at the first one that is stalled.
+pub(crate) fn awaiting_hosts(outcome: Plan, user: &CheckedUser, observed: &Observed) -> Plan {
+    let set = observed.checked.as_ref().and_then(|cluster| cluster.virtual_hosts.as_ref().ok());
+    let comes = |name: &String| name == "/" || set.is_some_and(|set| set.hosts.iter().any(|it| it.host.name == *name));
+    let of_topics = user.restrictions.topic_permissions.iter().map(|it| &it.virtual_host);
+    let all_come = user.permissions.iter().map(|it| &it.virtual_host).chain(of_topics).all(comes);
+    match outcome {
+        Plan::VirtualHostNotFound(why) if all_come => {
+            Plan::ClusterNotReady(format!("{why}; see VirtualHostsInSync of MessageQueue {}", user.cluster))
+        }
+        outcome => outcome,
+    }
 }
 
 /// A user with the permissions that the broker has of it; none where no password of it counts there.
@@ -237,6 +262,7 @@ pub(crate) fn as_permitted(user: &CheckedUser, observed: &Observed) -> Option<Ch
     let declared = in_force(user, observed)?;
     let mut permitted = user.clone();
     permitted.permissions = declared.permissions.iter().map(permission).collect();
+    permitted.restrictions = declared.restrictions.clone();
     Some(permitted)
 }
 
@@ -300,11 +326,7 @@ fn tell(user: &CheckedUser, observed: &Observed, password: &Password) -> Plan {
             user.name, user.cluster
         ));
     };
-    let wanted = UserDeclared {
-        owner: Some(declaration.owner.clone()),
-        password_version: declaration.password_version.clone(),
-        permissions: declaration.permissions.clone(),
-    };
+    let wanted = declaration.declared();
     let theirs = declared.owner.as_ref().filter(|owner| owner.uid != user.uid);
     if let Some(owner) = theirs.filter(|owner| observed.living.contains(&owner.uid)) {
         return Plan::Conflict(format!(
@@ -322,19 +344,7 @@ fn tell(user: &CheckedUser, observed: &Observed, password: &Password) -> Plan {
 }
 
 fn declaration(user: &CheckedUser, password: &Password) -> UserDeclaration {
-    let permission = |permission: &ferrymq_api::PermissionSpec| Permission {
-        virtual_host: permission.virtual_host.clone(),
-        configure: permission.configure.clone(),
-        write: permission.write.clone(),
-        read: permission.read.clone(),
-    };
-    UserDeclaration {
-        name: user.name.clone(),
-        owner: Owner { name: user.full_name(), uid: user.uid.clone() },
-        password: password.text.clone(),
-        password_version: password.version.clone(),
-        permissions: user.permissions.iter().map(permission).collect(),
-    }
+    user.declaration(&password.text, &password.version)
 }
 
 #[cfg(test)]

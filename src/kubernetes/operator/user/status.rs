@@ -8,6 +8,9 @@ use crate::{context::Context, error::ReconcileError, names, user::plan::Plan, wa
 
 type Verdict = (ConditionType, Option<bool>, Reason, String);
 
+const TOO_OLD: &str = "the brokers do not know topicPermissions and limits, so a new user is not made, and one that exists keeps \
+    all permissions of before; upgrade the brokers, see UpdateComplete of the MessageQueue";
+
 /// Writes the status where it says something new. Returns whether there is nothing more to do.
 pub(crate) async fn publish(
     resource: &User,
@@ -68,6 +71,7 @@ fn judge(user: Option<&CheckedUser>, plan: &Plan) -> Vec<Verdict> {
         Plan::VirtualHostNotFound(why) => stuck(Reason::VirtualHostNotFound, why),
         Plan::ClusterGoing(why) => waiting(Reason::ClusterGoing, why),
         Plan::ClusterNotReady(why) => waiting(Reason::ClusterNotReady, why),
+        Plan::BrokersTooOld => waiting(Reason::BrokersTooOld, TOO_OLD),
         Plan::WriteBinding(_) => waiting(Reason::Progressing, "its Secret is being written"),
         Plan::BindingRefused(trouble) if trouble.stalls => stuck(trouble.reason, &trouble.message),
         Plan::BindingRefused(trouble) => waiting(trouble.reason, &trouble.message),

@@ -3,11 +3,12 @@
 //! Whoever knows that password is to gain nothing, and what is taken away must not wait. Expressions cannot be compared, so only
 //! what surely takes nothing away is withheld: any other change of an expression counts at once.
 
-use ferrymq_admin_api::Permission;
+use ferrymq_admin_api::{Permission, Restrictions, TopicPermission};
 
 /// What the status says while something is withheld.
 pub(super) const SENTENCE: &str = "so long the brokers keep the password of before, and the user gets no new virtual host, no \
-                                   expression where it had none, and no .*; other changes of its permissions count at once";
+                                   expression where it had none, and no .*, and keeps topic permissions that were taken out; \
+                                   other changes of its permissions count at once";
 
 /// The expression that allows every name.
 const EVERYTHING: &str = ".*";
@@ -24,6 +25,23 @@ pub(super) fn without_additions(wanted: &[Permission], in_force: &[Permission]) 
         })
     };
     wanted.iter().filter_map(permitted).collect()
+}
+
+/// Returns the restrictions that are wanted, without what surely only widens those in force. To take a topic permission out
+/// allows every key, so it stays.
+pub(super) fn still_restricted(wanted: &Restrictions, in_force: &Restrictions) -> Restrictions {
+    let mut all = in_force.topic_permissions.clone();
+    for new in &wanted.topic_permissions {
+        match all.iter_mut().find(|old| old.virtual_host == new.virtual_host && old.exchange == new.exchange) {
+            Some(TopicPermission { write, read, .. }) => {
+                *write = expression(&new.write, write);
+                *read = expression(&new.read, read);
+            }
+            None => all.push(new.clone()),
+        }
+    }
+    all.sort();
+    Restrictions { topic_permissions: all, ..*wanted }
 }
 
 fn expression(wanted: &str, in_force: &str) -> String {

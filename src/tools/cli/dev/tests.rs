@@ -15,7 +15,7 @@ use ferrymq_admin_api::{
     AdminError, AdminPort, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Configuration,
     Draining, Formation, NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety,
     ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
-    UserDeclared, UserList, UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
+    UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHostPort, ZoneOfNode,
 };
 use ferrymq_management::{Token, serve};
 use tempfile::TempDir;
@@ -118,6 +118,8 @@ struct FakeNode {
     cluster: FakeCluster,
     record: PathBuf,
 }
+
+impl VirtualHostPort for FakeNode {}
 
 impl AdminPort for FakeNode {
     fn node(&self) -> NodeStatus {
@@ -267,8 +269,7 @@ fn view(declaration: TopicDeclaration) -> TopicView {
 }
 
 fn user_view(user: UserDeclaration) -> UserView {
-    let UserDeclaration { name, owner, password_version, permissions, .. } = user;
-    UserView { name, declared: Some(UserDeclared { owner: Some(owner), password_version, permissions }) }
+    UserView { declared: Some(user.declared()), name: user.name }
 }
 
 /// What was printed, and who waits for more.

@@ -1,7 +1,7 @@
 //! Topics as they are declared, and taken away when they are gone from the file.
 
-use ferrymq_admin_api::{Adoption, Owner, QueueInTopic, TopicBinding, TopicDeclaration, TopicLog, TopicRemoval};
-use ferrymq_api::{AdoptionPolicy, CheckedTopic, DeletionPolicy};
+use ferrymq_admin_api::{Owner, TopicDeclaration, TopicRemoval};
+use ferrymq_api::{CheckedTopic, DeletionPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The name of the record's file.
@@ -57,33 +57,7 @@ impl Declared {
 /// How a topic is declared.
 pub(super) fn declaration(topic: &CheckedTopic) -> TopicDeclaration {
     let resource = topic.full_name();
-    TopicDeclaration {
-        virtual_host: topic.virtual_host.clone(),
-        name: topic.name.clone(),
-        owner: Owner { uid: owner_uid(&resource), name: resource },
-        adoption: match topic.adoption {
-            AdoptionPolicy::AdoptIfCompatible => Adoption::AdoptIfCompatible,
-            AdoptionPolicy::Refuse => Adoption::Refuse,
-        },
-        exchange_type: topic.exchange_type.as_str().to_owned(),
-        mirrors: topic.mirrors,
-        bindings: topic
-            .bindings
-            .iter()
-            .map(|(source, routing_key)| TopicBinding { source: source.clone(), routing_key: routing_key.clone() })
-            .collect(),
-        queues: topic
-            .queues
-            .iter()
-            .map(|queue| QueueInTopic { name: queue.name.clone(), routing_keys: queue.routing_keys.clone() })
-            .collect(),
-        log: topic.log.map(|log| TopicLog {
-            partitions: log.partitions,
-            max_age_milliseconds: log.age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
-            max_bytes: log.bytes,
-        }),
-        moving: Vec::new(),
-    }
+    TopicDeclaration { owner: Owner { uid: owner_uid(&resource), name: resource }, ..topic.declaration() }
 }
 
 /// A file gives its resources no uid; their names do, because a file has one of each.
@@ -112,6 +86,8 @@ pub(super) fn gone(before: &[Declared], wanted: &[Declared]) -> Vec<Declared> {
 
 #[cfg(test)]
 mod tests {
+    use ferrymq_admin_api::Adoption;
+
     use super::{super::desired::Desired, *};
 
     fn topics(text: &[(&str, &str)]) -> Vec<CheckedTopic> {

@@ -7,10 +7,9 @@ use std::{
 };
 
 use ferrymq_admin_api::{
-    AdminError, CallError, Client, Owner, Permission, Reason as Refused, UserDeclaration, UserDeclared, UserRemoval,
-    UserView,
+    AdminError, CallError, Client, Owner, Reason as Refused, UserDeclaration, UserDeclared, UserRemoval, UserView,
 };
-use ferrymq_api::{CheckedUser, ConditionType, PermissionSpec, Reason, UserDeletionPolicy};
+use ferrymq_api::{CheckedUser, ConditionType, Reason, UserDeletionPolicy};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -216,29 +215,13 @@ fn recorded(before: &[Recorded], wanted: &[CheckedUser]) -> Vec<Recorded> {
 
 fn declaration(user: &CheckedUser, recorded: &Recorded) -> UserDeclaration {
     let resource = user.full_name();
-    UserDeclaration {
-        name: user.name.clone(),
-        owner: Owner { uid: owner_uid(&resource), name: resource },
-        password: recorded.password.clone(),
-        password_version: recorded.password_version.clone(),
-        permissions: permissions(user),
-    }
+    let owner = Owner { uid: owner_uid(&resource), name: resource };
+    UserDeclaration { owner, ..user.declaration(&recorded.password, &recorded.password_version) }
 }
 
 /// As a broker says it of a user that is as it is wanted.
 fn wanted(user: &CheckedUser, recorded: &Recorded) -> UserDeclared {
-    let UserDeclaration { owner, password_version, permissions, .. } = declaration(user, recorded);
-    UserDeclared { owner: Some(owner), password_version, permissions }
-}
-
-fn permissions(user: &CheckedUser) -> Vec<Permission> {
-    let permission = |permission: &PermissionSpec| Permission {
-        virtual_host: permission.virtual_host.clone(),
-        configure: permission.configure.clone(),
-        write: permission.write.clone(),
-        read: permission.read.clone(),
-    };
-    user.permissions.iter().map(permission).collect()
+    declaration(user, recorded).declared()
 }
 
 fn ready(user: &CheckedUser, password: &str) -> String {

@@ -207,7 +207,7 @@ impl Brokers {
             exchange_type: "fanout".to_owned(),
             mirrors: None,
             bindings: Vec::new(),
-            queues: vec![QueueInTopic { name: queue.to_owned(), routing_keys: Vec::new() }],
+            queues: vec![QueueInTopic { name: queue.to_owned(), routing_keys: Vec::new(), attributes: None }],
             log: None,
             moving: Vec::new(),
         };

@@ -31,8 +31,7 @@ fn observed(spec: &str, view: Option<UserView>) -> Observed {
 }
 
 fn view(user: &CheckedUser) -> UserView {
-    let UserDeclaration { name, owner, password_version, permissions, .. } = declaration(user, &password());
-    UserView { name, declared: Some(UserDeclared { owner: Some(owner), password_version, permissions }) }
+    UserView { name: user.name.clone(), declared: Some(declaration(user, &password()).declared()) }
 }
 
 fn declared(plan: Plan) -> Declare {
@@ -134,10 +133,9 @@ const BROUGHT: &str = "{cluster: orders, passwordSecret: {name: billing}, permis
 
 /// The broker does as it is told. Gives the password.
 fn carry_out(plan: Plan, observed: &mut Observed) -> String {
-    let UserDeclaration { name, owner, password, password_version, permissions } = declared(plan).declaration;
-    let declared = Some(UserDeclared { owner: Some(owner), password_version, permissions });
-    observed.view = Some(UserView { name, declared });
-    password
+    let told = declared(plan).declaration;
+    observed.view = Some(UserView { declared: Some(told.declared()), name: told.name });
+    told.password
 }
 
 /// The API server takes the Secret for clients.
@@ -253,7 +251,12 @@ async fn a_user_that_is_nobodys_is_taken_as_it_is_unless_it_was_left_between_two
     let user = user(SPEC);
     // Retained, restored, and neither.
     for (version, stale_owner) in [("u/1", None), ("", None), ("between-owners/u/1", Some(""))] {
-        let nobodys = UserDeclared { owner: None, password_version: version.to_owned(), permissions: Vec::new() };
+        let nobodys = UserDeclared {
+            owner: None,
+            password_version: version.to_owned(),
+            permissions: Vec::new(),
+            restrictions: Default::default(),
+        };
         let view = UserView { declared: Some(nobodys), ..view(&user) };
         assert_eq!(declared(next(&user, &observed(SPEC, Some(view)))).stale_owner.as_deref(), stale_owner, "{version}");
     }
@@ -303,4 +306,37 @@ async fn what_is_added_to_the_permissions_waits_for_the_password_that_the_spec_n
     let told = declared(next(&changed, &observed)).declaration;
     assert_eq!(told.password, "other");
     assert_eq!(told.permissions, declaration(&changed, &password()).permissions);
+}
+
+const RESTRICTED: &str = "{cluster: orders, permissions: [{write: .*}], topicPermissions: [{exchange: b, write: ^eu}]}";
+
+#[tokio::test]
+async fn a_new_password_alone_lifts_no_restriction() {
+    let (before, edited) = (user(RESTRICTED), user("{cluster: orders, permissions: [{write: .*}]}"));
+    let observed = observed(RESTRICTED, Some(view(&before)));
+    assert!(next(&before, &observed) == Plan::Settled);
+    assert_eq!(declared(next(&edited, &observed)).why, Why::Permissions);
+    let told = only_password(&edited, &observed, &edited.declaration("new", "u/2")).unwrap();
+    assert_eq!(told.restrictions, before.restrictions);
+    assert_eq!(as_permitted(&edited, &observed).unwrap().restrictions, before.restrictions);
+}
+
+#[tokio::test]
+async fn while_the_password_is_missing_restrictions_are_added_and_not_lifted() {
+    let mut observed = observed(RESTRICTED, Some(view(&user(RESTRICTED))));
+    observed.password = Some(Err("there is no Secret".to_owned()));
+    let edited = user(&RESTRICTED.replace("exchange: b", "exchange: a"));
+    let told = declared(next(&edited, &observed)).declaration.restrictions.topic_permissions;
+    assert_eq!(told.iter().map(|it| it.exchange.as_str()).collect::<Vec<_>>(), ["a", "b"]);
+}
+
+#[test]
+fn a_user_waits_for_a_virtual_host_that_its_cluster_names() {
+    let checked = Some(cluster("{storage: {size: 1Gi}, virtualHosts: [{name: shop}]}"));
+    let observed = Observed { checked, ..Observed::default() };
+    for (host, waits) in [("shop", true), ("shpo", false)] {
+        let user = user(&format!("{{cluster: orders, permissions: [{{virtualHost: {host}}}]}}"));
+        let outcome = awaiting_hosts(Plan::VirtualHostNotFound(String::new()), &user, &observed);
+        assert_eq!(matches!(outcome, Plan::ClusterNotReady(_)), waits, "{host}");
+    }
 }
