@@ -87,6 +87,15 @@ cluster:
     # container has.
     memoryHighWater: ""
 
+  # Virtual hosts with their limits and policies; / exists without being named. See docs/policies.md. For example:
+  #
+  #   virtualHosts:
+  #     - name: shop
+  #       limits: {maxConnections: 500}
+  #       policies:
+  #         - {name: retries, pattern: "^work-", deliveryLimit: 5, deadLetter: {exchange: failed}}
+  virtualHosts: []
+
   # While it is true the operator changes nothing of this cluster.
   paused: false
 
@@ -99,6 +108,7 @@ cluster:
 #       queues:
 #         - name: payments
 #           routingKeys: ["paid.*"]     # default: everything
+#           messageTtl: 1h              # docs/policies.md has all attributes
 #     audit:
 #       name: shop.audit                # of the exchange; default: the resource's
 #       virtualHost: /                  # default: /
@@ -129,6 +139,9 @@ topics: {}
 #           configure: ""               # may make and delete
 #           write: "^order-created$"    # may publish to
 #           read: "^payments$"          # may consume from
+#       topicPermissions:               # routing keys, by topic exchange
+#         - {exchange: order-created, write: "^paid"}
+#       limits: {maxConnections: 20, maxChannels: 200}
 #       deletionPolicy: Delete          # or Retain
 users: {}
 

@@ -19,6 +19,7 @@
 //! | `power_loss.rs` | all brokers are killed at once |
 //! | `disk_full.rs` | the volume of one broker is full, then those of all |
 //! | `topic_life.rs` | a Topic is edited, deleted under each policy, goes with its namespace |
+//! | `attributes.rs` | the queues of a Topic get every attribute and a policy, which act |
 //! | `gitops.rs` | what is at rest has no diff; what tools that wait make of a status |
 //! | `plugin.rs` | `kubectl mq` |
 //! | `metrics.rs` | what brokers and the operator say of themselves in figures |
@@ -47,6 +48,7 @@
 //! | lowers partitions, changes what cannot be changed | `bad_resources`, `topic_life` |
 //! | raises partitions; edits a `Topic`; deletes it, by each policy and in any order | `topic_life`, `user_life` |
 //! | deletes a `MessageQueue`, and makes one of that name again | `storage`, `scaling` |
+//! | changes the attributes of a queue, or a policy | `attributes` |
 //! | edits a topic by a protocol | `many_topics` |
 //! | upgrades chart and operator, then the brokers; and goes back | `upgrade` |
 //! | exposes a listener, and says who may connect | `exposure`, `network_policy` |
@@ -76,6 +78,7 @@
 
 mod alone;
 mod archives;
+mod attributes;
 mod backup_gap;
 mod backup_life;
 mod backup_limits;

@@ -97,6 +97,10 @@ spec:
   config:
     memoryHighWater: {{ include "ferrymq-cluster.bytes" (list "cluster.config.memoryHighWater" .) }}
   {{- end }}
+  {{- with $cluster.virtualHosts }}
+  virtualHosts:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with $cluster.paused }}
   paused: {{ . }}
   {{- end }}

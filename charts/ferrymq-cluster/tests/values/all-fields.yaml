@@ -67,6 +67,14 @@ cluster:
     approval: Manual
   config:
     memoryHighWater: 2Gi
+  virtualHosts:
+    - name: accounts
+      defaultQueueType: quorum
+      limits: {maxConnections: 500, maxQueues: 2000}
+      policies:
+        - {name: unrouted, pattern: "^(?!amq\\.)", applyTo: exchanges, priority: 1, alternateExchange: unrouted}
+      operatorPolicies:
+        - {name: cap, pattern: .*, maxLength: 10000000}
   paused: true
 topics:
   booking:
@@ -82,6 +90,18 @@ topics:
       - name: payments
         routingKeys: ["paid.*"]
       - name: refunds
+        messageTtl: 1h
+        expires: 30d
+        maxLength: 1000000
+        maxLengthBytes: 1Gi
+        overflow: reject-publish
+        maxPriority: 9
+        deadLetter: {exchange: "", routingKey: payments, strategy: at-least-once}
+        deliveryLimit: 5
+        singleActiveConsumer: true
+        consumerTimeout: 5m
+        order: lifo
+        delay: 500ms
     deletionPolicy: DeleteIfEmpty
     adoption: Refuse
 users:
@@ -91,4 +111,7 @@ users:
     permissions:
       - {virtualHost: accounts, configure: "", write: "^ledger\\.booking$", read: "^(payments|refunds)$"}
       - {read: .*}
+    topicPermissions:
+      - {virtualHost: accounts, exchange: ledger.booking, write: "^{username}", read: .*}
+    limits: {maxConnections: 20, maxChannels: 200}
     deletionPolicy: Retain

@@ -30,6 +30,7 @@ mod tests {
     fn what_the_pages_show_is_admitted() {
         let pages = [
             ("README.md", include_str!("../../../../README.md")),
+            ("docs/policies.md", include_str!("../../../../docs/policies.md")),
             ("docs/users.md", include_str!("../../../../docs/users.md")),
             ("docs/migrating-from-rabbitmq.md", include_str!("../../../../docs/migrating-from-rabbitmq.md")),
         ];
