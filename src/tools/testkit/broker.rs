@@ -3,6 +3,9 @@
 //! It does what the port says, at once, unless a test holds it back: [`FakeBroker::hold_publishes`],
 //! [`FakeBroker::hold_subscriptions`], [`FakeBroker::hold_cancels`], [`FakeBroker::hold_deliveries`],
 //! [`FakeBroker::hold_confirms`], [`FakeBroker::hold_removals`].
+//!
+//! It keeps the rules of queues, the arguments of exchanges and bindings, and annotations for tests to look at, and does not
+//! act upon them.
 
 use std::{
     collections::HashMap,
@@ -10,8 +13,8 @@ use std::{
 };
 
 use ferrymq_core::{
-    Broker, Confirmation, Delivery, Event, EventSender, Identity, Kind, Login, LoginRefused, QueueName, Refusal,
-    VirtualHostName,
+    BindingDeclaration, Broker, Confirmation, Delivery, Event, EventSender, ExchangeDeclaration, Identity, Kind, Login,
+    LoginRefused, QueueDeclaration, QueueName, Refusal, VirtualHostName,
 };
 use tokio::sync::watch;
 
@@ -200,6 +203,46 @@ impl FakeBroker {
         Some((queue.ready.len(), queue.handed_out.len()))
     }
 
+    /// From now on every commit is refused so.
+    pub fn refuse_commits(&self, refusal: Refusal) {
+        self.shared.state().commit_refusal = Some(refusal);
+    }
+
+    /// From now on a session may have so many channels.
+    pub fn limit_channels(&self, limit: usize) {
+        self.shared.state().channel_limit = limit;
+    }
+
+    /// Returns, for each delivery that has failed, the position of its message in its queue, counted from 0.
+    #[must_use]
+    pub fn failures(&self) -> Vec<u64> {
+        self.shared.state().failures.clone()
+    }
+
+    /// Returns a queue as it was declared.
+    #[must_use]
+    pub fn queue(&self, name: &str) -> Option<QueueDeclaration> {
+        self.shared
+            .state()
+            .queues
+            .values()
+            .map(|queue| &queue.declaration)
+            .find(|queue| queue.name.as_str() == name)
+            .cloned()
+    }
+
+    /// Returns an exchange as it was declared.
+    #[must_use]
+    pub fn exchange(&self, name: &str) -> Option<ExchangeDeclaration> {
+        self.shared.state().exchanges.values().find(|exchange| exchange.name.as_str() == name).cloned()
+    }
+
+    /// Returns the bindings of all queues.
+    #[must_use]
+    pub fn bindings(&self) -> Vec<BindingDeclaration> {
+        self.shared.state().bindings.clone()
+    }
+
     /// Sessions that are open.
     #[must_use]
     pub fn sessions(&self) -> usize {
@@ -240,6 +283,6 @@ impl Broker for FakeBroker {
             return Err(Refusal::NotFound { kind: Kind::VirtualHost, virtual_host: name.clone(), name });
         }
         let number = self.shared.state().open(events);
-        Ok(FakeSession { shared: Arc::clone(&self.shared), number })
+        Ok(FakeSession { shared: Arc::clone(&self.shared), number, channels: 0.into() })
     }
 }

@@ -1,10 +1,18 @@
 //! A client's session with the broker in memory.
 
-use std::{num::NonZeroU16, sync::Arc};
+use std::{
+    num::NonZeroU16,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use ferrymq_core::{
-    BindingDeclaration, ConsumerId, DeliveryId, ExchangeDeclaration, ExchangeName, Gotten, Message, Published,
-    QueueDeclaration, QueueName, QueueState, Refusal, Session, Settlement, Share, Subscription, Tag,
+    BindingDeclaration, Committed, ConsumerId, DeliveryId, ExchangeBinding, ExchangeDeclaration, ExchangeName, Gotten,
+    Message, Published, QueueDeclaration, QueueName, QueueState, Refusal, RoutingKey, Session, Settlement, Share,
+    Subscription, Tag, Transaction,
 };
 
 use crate::{broker::Shared, broker_state::SessionNumber};
@@ -13,9 +21,28 @@ use crate::{broker::Shared, broker_state::SessionNumber};
 pub struct FakeSession {
     pub(crate) shared: Arc<Shared>,
     pub(crate) number: SessionNumber,
+    pub(crate) channels: AtomicUsize,
 }
 
 impl FakeSession {
+    async fn until_publishes_go_on(&self) {
+        if *self.shared.publishes_held.borrow() {
+            let _waiting = Waiting::new(&self.shared);
+            let mut held = self.shared.publishes_held.subscribe();
+            // The sender lives as long as this.
+            let _ = held.wait_for(|held| !held).await;
+        }
+    }
+
+    /// Refuses a transaction before any of it takes effect.
+    fn prepare(&self, transaction: &Transaction) -> Result<(), Refusal> {
+        for (message, _) in &transaction.publishes {
+            self.may_publish(&message.exchange)?;
+            self.shared.state().route(message)?;
+        }
+        self.shared.state().commit_refusal.clone().map_or(Ok(()), Err)
+    }
+
     async fn until_removals_go_on(&self) {
         if *self.shared.removals_held.borrow() {
             let mut held = self.shared.removals_held.subscribe();
@@ -71,6 +98,9 @@ impl Session for FakeSession {
 
     async fn check_queue(&self, name: &QueueName) -> Result<QueueState, Refusal> {
         let mut state = self.shared.state();
+        if state.replies.values().any(|address| address.as_str() == name.as_str()) {
+            return Ok(QueueState { name: name.clone(), messages: 0, consumers: 1 });
+        }
         let queue = state.queue(self.number, name)?;
         let consumers = u32::try_from(queue.consumers()).unwrap_or(u32::MAX);
         Ok(QueueState { name: name.clone(), messages: queue.ready.len() as u64, consumers })
@@ -105,12 +135,7 @@ impl Session for FakeSession {
     }
 
     async fn publish(&self, message: Message, _: Option<u32>, tag: Option<Tag>) -> Result<Published, Refusal> {
-        if *self.shared.publishes_held.borrow() {
-            let _waiting = Waiting::new(&self.shared);
-            let mut held = self.shared.publishes_held.subscribe();
-            // The sender lives as long as this.
-            let _ = held.wait_for(|held| !held).await;
-        }
+        self.until_publishes_go_on().await;
         self.may_publish(&message.exchange)?;
         let routed = self.shared.state().publish(self.number, &message, tag)?;
         Ok(if routed { Published::Routed } else { Published::Unroutable(message) })
@@ -160,5 +185,64 @@ impl Session for FakeSession {
 
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement) {
         self.shared.state().settle(deliveries, settlement);
+    }
+
+    async fn bind_exchange(&self, binding: ExchangeBinding) -> Result<(), Refusal> {
+        self.shared.state().bind_exchange(binding)
+    }
+
+    async fn unbind_exchange(&self, binding: ExchangeBinding) -> Result<(), Refusal> {
+        self.until_removals_go_on().await;
+        self.shared.state().exchange_bindings.remove(&binding);
+        Ok(())
+    }
+
+    async fn commit(&self, transaction: Transaction) -> Result<Committed, Refusal> {
+        if !transaction.publishes.is_empty() {
+            self.until_publishes_go_on().await;
+        }
+        let prepared = self.prepare(&transaction);
+        let mut state = self.shared.state();
+        for (id, settlement) in transaction.settlements {
+            state.settle(&[id], if prepared.is_ok() { settlement } else { Settlement::Requeue });
+        }
+        prepared?;
+        let mut committed = Committed::default();
+        for (position, (message, _)) in transaction.publishes.iter().enumerate() {
+            if !state.publish(self.number, message, None)? {
+                committed.unroutable.push(position);
+            }
+        }
+        Ok(committed)
+    }
+
+    fn consumer_timeout(&self, delivery: DeliveryId) -> Option<Duration> {
+        let state = self.shared.state();
+        let queue = state.queues.values().find(|queue| queue.number == delivery.queue)?;
+        queue.declaration.attributes.consumer_timeout.map(Duration::from_millis)
+    }
+
+    async fn open_replies(&self, channel: u16) -> Result<RoutingKey, Refusal> {
+        let mut state = self.shared.state();
+        let address = RoutingKey::new(format!("amq.rabbitmq.reply-to.{}", state.number()))?;
+        state.replies.insert((self.number, channel), address.clone());
+        Ok(address)
+    }
+
+    fn close_replies(&self, channel: u16) {
+        self.shared.state().replies.remove(&(self.number, channel));
+    }
+
+    fn open_channel(&self) -> Result<(), Refusal> {
+        let limit = self.shared.state().channel_limit;
+        if self.channels.load(Ordering::Relaxed) >= limit {
+            return Err(Refusal::Forbidden { reason: format!("channel limit ({limit}) is reached") });
+        }
+        self.channels.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn close_channel(&self) {
+        self.channels.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -7,9 +7,9 @@ use std::{
 };
 
 use ferrymq_core::{
-    BindingDeclaration, Confirmation, ConsumerId, Delivery, DeliveryId, Event, EventSender, ExchangeDeclaration,
-    ExchangeKind, ExchangeName, Kind, Memory, Message, QueueDeclaration, QueueName, Refusal, Settlement, Share,
-    Subscription, Tag, Work,
+    BindingDeclaration, Confirmation, ConsumerId, Delivery, DeliveryId, Event, EventSender, ExchangeBinding,
+    ExchangeDeclaration, ExchangeKind, ExchangeName, Kind, Memory, Message, QueueDeclaration, QueueName, Refusal,
+    RoutingKey, Settlement, Share, Subscription, Tag, Work,
 };
 use tokio::sync::watch;
 
@@ -34,8 +34,8 @@ pub(crate) struct HandedOut {
 
 #[derive(Debug)]
 pub(crate) struct Queue {
-    number: NonZeroU64,
-    declaration: QueueDeclaration,
+    pub(crate) number: NonZeroU64,
+    pub(crate) declaration: QueueDeclaration,
     owner: Option<SessionNumber>,
     next_place: u64,
     pub(crate) ready: VecDeque<Stored>,
@@ -57,9 +57,16 @@ struct Consumer {
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) sessions: HashMap<SessionNumber, EventSender>,
-    exchanges: BTreeMap<ExchangeName, ExchangeDeclaration>,
+    pub(crate) exchanges: BTreeMap<ExchangeName, ExchangeDeclaration>,
     pub(crate) queues: BTreeMap<QueueName, Queue>,
-    bindings: Vec<BindingDeclaration>,
+    pub(crate) bindings: Vec<BindingDeclaration>,
+    pub(crate) exchange_bindings: HashSet<ExchangeBinding>,
+    /// The addresses for direct replies, by session and channel.
+    pub(crate) replies: BTreeMap<(SessionNumber, u16), RoutingKey>,
+    /// The positions of the messages whose deliveries have failed.
+    pub(crate) failures: Vec<u64>,
+    pub(crate) commit_refusal: Option<Refusal>,
+    pub(crate) channel_limit: usize,
     consumers: BTreeMap<ConsumerId, Consumer>,
     /// Each window takes one byte of it.
     pub(crate) windows: Memory,
@@ -76,7 +83,13 @@ pub(crate) fn not_found(kind: Kind, name: &str) -> Refusal {
     Refusal::NotFound { kind, name: name.to_owned(), virtual_host: "/".to_owned() }
 }
 
-fn inequivalent(kind: Kind, name: &str, argument: &'static str, received: String, current: String) -> Refusal {
+pub(crate) fn inequivalent(
+    kind: Kind,
+    name: &str,
+    argument: &'static str,
+    received: String,
+    current: String,
+) -> Refusal {
     let (received, current) = (format!("'{received}'"), format!("'{current}'"));
     Refusal::Inequivalent { kind, name: name.to_owned(), virtual_host: "/".to_owned(), argument, received, current }
 }
@@ -105,6 +118,11 @@ impl State {
             exchanges,
             queues: BTreeMap::new(),
             bindings: Vec::new(),
+            exchange_bindings: HashSet::new(),
+            replies: BTreeMap::new(),
+            failures: Vec::new(),
+            commit_refusal: None,
+            channel_limit: usize::MAX,
             consumers: BTreeMap::new(),
             windows: Memory::default(),
             next_number: 0,
@@ -116,7 +134,7 @@ impl State {
         }
     }
 
-    fn number(&mut self) -> u64 {
+    pub(crate) fn number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number
     }
@@ -134,6 +152,7 @@ impl State {
 
     pub(crate) fn close(&mut self, session: SessionNumber) {
         self.sessions.remove(&session);
+        self.replies.retain(|(owner, _), _| *owner != session);
         let gone: Vec<_> =
             self.consumers.iter().filter(|(_, consumer)| consumer.session == session).map(|(id, _)| *id).collect();
         for consumer in gone {
@@ -161,44 +180,6 @@ impl State {
             self.settle(&held, Settlement::Requeue);
         }
         self.changed();
-    }
-
-    pub(crate) fn declare_exchange(&mut self, wanted: ExchangeDeclaration) -> Result<(), Refusal> {
-        let name = wanted.name.as_str();
-        let Some(current) = self.exchanges.get(&wanted.name) else {
-            if name.starts_with("amq.") {
-                let reason = format!("exchange name '{name}' contains reserved prefix 'amq.*'");
-                return Err(Refusal::Forbidden { reason });
-            }
-            self.exchanges.insert(wanted.name.clone(), wanted);
-            return Ok(());
-        };
-        if current.kind != wanted.kind {
-            return Err(inequivalent(Kind::Exchange, name, "type", wanted.kind.to_string(), current.kind.to_string()));
-        }
-        let pairs = [
-            ("durable", wanted.durable, current.durable),
-            ("auto_delete", wanted.auto_delete, current.auto_delete),
-            ("internal", wanted.internal, current.internal),
-        ];
-        equivalent(Kind::Exchange, name, pairs)
-    }
-
-    pub(crate) fn check_exchange(&self, name: &ExchangeName) -> Result<(), Refusal> {
-        match self.exchanges.contains_key(name) {
-            true => Ok(()),
-            false => Err(not_found(Kind::Exchange, name.as_str())),
-        }
-    }
-
-    pub(crate) fn delete_exchange(&mut self, name: &ExchangeName, if_unused: bool) -> Result<(), Refusal> {
-        if if_unused && self.bindings.iter().any(|binding| binding.source == *name) {
-            let (kind, name) = (Kind::Exchange, name.to_string());
-            return Err(Refusal::InUse { kind, name, virtual_host: "/".to_owned() });
-        }
-        self.exchanges.remove(name);
-        self.bindings.retain(|binding| binding.source != *name);
-        Ok(())
     }
 
     pub(crate) fn declare_queue(
@@ -279,50 +260,6 @@ impl State {
         queue.ready.len() as u64
     }
 
-    pub(crate) fn bind(&mut self, session: SessionNumber, binding: BindingDeclaration) -> Result<(), Refusal> {
-        self.check_exchange(&binding.source)?;
-        self.queue(session, &binding.queue)?;
-        if !self.bindings.contains(&binding) {
-            self.bindings.push(binding);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn unbind(&mut self, session: SessionNumber, binding: &BindingDeclaration) -> Result<(), Refusal> {
-        self.check_exchange(&binding.source)?;
-        self.queue(session, &binding.queue)?;
-        self.bindings.retain(|other| other != binding);
-        Ok(())
-    }
-
-    /// The queues that a message goes to.
-    fn route(&self, message: &Message) -> Result<Vec<QueueName>, Refusal> {
-        let name = &message.exchange;
-        let key = message.routing_key.as_str();
-        let exchange = self.exchanges.get(name).ok_or_else(|| not_found(Kind::Exchange, name.as_str()))?;
-        if exchange.internal {
-            let reason = format!("cannot publish to internal exchange '{name}' in vhost '/'");
-            return Err(Refusal::Forbidden { reason });
-        }
-        if name.is_default() {
-            return Ok(self.queues.keys().filter(|queue| queue.as_str() == key).cloned().collect());
-        }
-        let mut queues: Vec<_> = self
-            .bindings
-            .iter()
-            .filter(|binding| binding.source == *name)
-            .filter(|binding| match exchange.kind {
-                ExchangeKind::Direct => binding.routing_key.as_str() == key,
-                ExchangeKind::Fanout | ExchangeKind::Headers => true,
-                ExchangeKind::Topic => matches(binding.routing_key.as_str(), key),
-            })
-            .map(|binding| binding.queue.clone())
-            .collect();
-        queues.sort();
-        queues.dedup();
-        Ok(queues)
-    }
-
     /// Whether the message went anywhere.
     pub(crate) fn publish(
         &mut self,
@@ -331,6 +268,11 @@ impl State {
         tag: Option<Tag>,
     ) -> Result<bool, Refusal> {
         let queues = self.route(message)?;
+        let asker = self.replies.iter().find(|(_, key)| message.exchange.is_default() && **key == message.routing_key);
+        let is_routed = asker.is_some() || !queues.is_empty();
+        if let Some((&(asker, channel), _)) = asker {
+            self.tell(asker, Event::Reply { channel, message: Box::new(message.clone()), memory: None });
+        }
         let mut confirmation = Confirmation::Stored;
         for name in &queues {
             if self.rejecting.contains(name) {
@@ -344,7 +286,7 @@ impl State {
             self.hand_out(name);
         }
         if let Some(tag) = tag
-            && !queues.is_empty()
+            && is_routed
         {
             match &mut self.held_confirms {
                 Some(held) => held.push((session, tag, confirmation)),
@@ -355,7 +297,7 @@ impl State {
             }
         }
         self.changed();
-        Ok(!queues.is_empty())
+        Ok(is_routed)
     }
 
     pub(crate) fn release_confirms(&mut self, pick: &mut dyn FnMut(usize) -> Option<Confirmation>) {
@@ -500,6 +442,7 @@ impl State {
                 continue;
             };
             let Some(handed_out) = queue.handed_out.remove(&id.message) else { continue };
+            self.failures.extend((settlement == Settlement::Fail).then_some(id.message));
             if settlement.requeues() {
                 let stored = Stored { redelivered: true, ..handed_out.stored };
                 let at = queue.ready.partition_point(|other| other.place < stored.place);
@@ -545,40 +488,11 @@ impl Queue {
     }
 }
 
-fn equivalent(kind: Kind, name: &str, pairs: [(&'static str, bool, bool); 3]) -> Result<(), Refusal> {
+pub(crate) fn equivalent(kind: Kind, name: &str, pairs: [(&'static str, bool, bool); 3]) -> Result<(), Refusal> {
     match pairs.into_iter().find(|(_, received, current)| received != current) {
         Some((argument, received, current)) => {
             Err(inequivalent(kind, name, argument, received.to_string(), current.to_string()))
         }
         None => Ok(()),
-    }
-}
-
-/// Whether a key matches a pattern of words, `*` (one word) and `#` (any number of words).
-fn matches(pattern: &str, key: &str) -> bool {
-    fn words(pattern: &[&str], key: &[&str]) -> bool {
-        match (pattern.split_first(), key.split_first()) {
-            (None, None) => true,
-            (Some((&"#", rest)), _) => (0..=key.len()).any(|skip| words(rest, &key[skip..])),
-            (Some((&"*", rest)), Some((_, key))) => words(rest, key),
-            (Some((word, rest)), Some((first, key))) => word == first && words(rest, key),
-            (None, Some(_)) | (Some(_), None) => false,
-        }
-    }
-    let split = |text| str::split(text, '.').collect::<Vec<_>>();
-    words(&split(pattern), &split(key))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::matches;
-
-    #[test]
-    fn a_star_is_one_word_and_a_hash_any_number() {
-        assert!(matches("a.*.c", "a.b.c"));
-        assert!(!matches("a.*.c", "a.c"));
-        assert!(matches("a.#", "a"));
-        assert!(matches("#.c", "a.b.c"));
-        assert!(!matches("a.b", "a.b.c"));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `broker.rs`, `broker_session.rs`, `broker_state.rs` | [`FakeBroker`]: the port of a broker, in memory |
+//! | `broker.rs`, `broker_routing.rs`, `broker_session.rs`, `broker_state.rs` | [`FakeBroker`]: the port of a broker, in memory |
 //! | `disk.rs`, `disk_file.rs`, `disk_world.rs` | [`SimulatedDisk`]: forgets what a real one may forget |
 //! | `history.rs`, `history/` | [`History`]: what clients saw, and which promises that breaks |
 //! | `chance.rs`, `seeded.rs` | numbers, randomness and the time of day, as they follow from a seed |
@@ -10,6 +10,7 @@
 //! | `progress.rs` | [`Progress`]: how far a long run of seeds is |
 
 mod broker;
+mod broker_routing;
 mod broker_session;
 mod broker_state;
 mod chance;
