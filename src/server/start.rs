@@ -227,6 +227,7 @@ async fn open_and_listen(
         memory_of_input: ferrymq_core::Memory::new(node.memory().most() / 2),
         memory_of_waiting: ferrymq_core::Memory::new(node.memory().most() / 2),
         reserve_of_waiting: ferrymq_core::Memory::new(node.memory().most() / 4),
+        memory_of_transactions: ferrymq_core::Memory::new(node.memory().most() / 2),
         ..ferrymq_amqp::Settings::default()
     });
     let has_tls = configuration.listeners.iter().any(|listener| listener.tls.is_some());

@@ -4,6 +4,7 @@ use std::{
     collections::{HashMap, VecDeque},
     num::NonZeroU16,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,7 +17,9 @@ use crate::{
     counts::OpenChannel,
     held::Held,
     keeping::Keeping,
+    replies::ReplyConsumer,
     slots::Slots,
+    transaction::OpenTransaction,
     unsettled::Unsettled,
     wire::kept,
 };
@@ -40,6 +43,8 @@ pub(crate) struct Consumer {
     pub(crate) is_giving_back: bool,
     /// What it may hold unsettled, whatever the others do.
     pub(crate) prefetch: Option<NonZeroU16>,
+    /// Replaces the consumer timeout of its queue.
+    pub(crate) timeout: Option<Duration>,
     /// Its deliveries that the client has not read keep this when it goes.
     pub(crate) room: Arc<Room>,
 }
@@ -83,6 +88,9 @@ impl IncomingContent {
 pub(crate) struct Channel {
     pub(crate) incoming: Option<Incoming>,
     pub(crate) confirms: Option<Confirms>,
+    /// There is always one after `tx.select`.
+    pub(crate) transaction: Option<Box<OpenTransaction>>,
+    pub(crate) replies: Option<Box<ReplyConsumer>>,
     pub(crate) consumers: HashMap<ConsumerId, Consumer>,
     pub(crate) by_tag: HashMap<ByteString, ConsumerId>,
     /// What new consumers may hold unsettled.
@@ -100,7 +108,7 @@ pub(crate) struct Channel {
     pub(crate) last_queue: Option<QueueName>,
     /// Events that came for a consumer before its subscription returned; none where no subscription is under way.
     pub(crate) early: Option<Vec<Event>>,
-    /// A publish waits.
+    /// A publish waits, or a commit that has some.
     pub(crate) publishing: bool,
     /// Its client has closed it, or has gone, while a request waits. Deliveries are held from then on, and go back in the end:
     /// the client throws them away, and those that need no acknowledgement would be lost.
@@ -117,9 +125,17 @@ impl Channel {
         self.last_delivery_tag
     }
 
-    /// Whether the client has something to settle, or waits for a confirm.
+    /// Whether the client has something to settle or to commit, or waits for a confirm.
     pub(crate) fn has_under_way(&self) -> bool {
-        self.unsettled.len() > 0 || self.incoming.is_some() || self.confirms.as_ref().is_some_and(Confirms::is_waiting)
+        self.unsettled.len() > 0
+            || self.incoming.is_some()
+            || self.confirms.as_ref().is_some_and(Confirms::is_waiting)
+            || self.transaction.as_deref().is_some_and(OpenTransaction::has_publishes)
+    }
+
+    /// Returns whether its consumer of direct replies has this tag.
+    pub(crate) fn is_reply_tag(&self, tag: &str) -> bool {
+        self.replies.as_ref().is_some_and(|replies| replies.tag == tag)
     }
 
     /// Whether its shared prefetch is used up.
@@ -336,6 +352,13 @@ impl Channels {
         self.count = 0;
         let open = self.slots.all().filter(|slot| matches!(slot.place, Place::Open(_)));
         open.filter_map(|slot| slot.put(Place::Closing)).collect()
+    }
+
+    /// Returns the numbers of the channels that have unsettled deliveries.
+    pub(crate) fn with_unsettled(&self) -> Vec<u16> {
+        let has_some =
+            |number: &u16| matches!(self.place(*number), Place::Open(channel) if channel.unsettled.len() > 0);
+        self.slots.numbers().filter(has_some).collect()
     }
 
     /// All open channels.

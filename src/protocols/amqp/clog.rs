@@ -18,7 +18,8 @@ use crate::{
     channel::FRAME_OVERHEAD,
     codec::{self, FrameKind},
     fault::{Code, Exception},
-    link::{Link, Peer},
+    link::Link,
+    peer::Peer,
 };
 
 /// Where more than this waits behind requests, nothing more is read.

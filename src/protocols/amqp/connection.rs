@@ -75,7 +75,7 @@ pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
                 link.unblock();
             }
             // The session is dropped before the client is told that all is closed.
-            (link.release(), stop, frame_max)
+            (link.release(&stop), stop, frame_max)
         }
         Err(stop) => {
             is_logged = settings.failed_handshakes.is_news(peer.ip(), &reason(&stop));

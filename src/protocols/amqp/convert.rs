@@ -6,14 +6,18 @@ use ferrymq_core::{
 };
 
 use crate::{
-    codec::{self, BasicPublish, DecodeError, PARTITION_HEADER},
+    annotations,
+    codec::{self, BasicPublish, PARTITION_HEADER},
     fault::{Code, Exception},
+    replies,
     settings::{FRAME_MAX, MAX_MESSAGE_BYTES},
 };
 
 /// Stands for a header that is no number of a partition. No topic has so many, so that one with partitions refuses the message;
 /// for all other exchanges the header is the program's own, as in RabbitMQ.
 const NO_PARTITION: u32 = u32::MAX;
+/// How the refusal of a get from a quorum queue with a single active consumer begins. RabbitMQ gives it the code of a lock.
+const LOCKED: &str = "cannot obtain access to locked queue";
 
 impl From<Refusal> for Exception {
     fn from(refusal: Refusal) -> Self {
@@ -34,6 +38,7 @@ impl From<Refusal> for Exception {
                 );
                 return Self::new(Code::PreconditionFailed, sentence);
             }
+            Refusal::Precondition { reason } if reason.starts_with(LOCKED) => Code::ResourceLocked,
             Refusal::NotFound { .. } => Code::NotFound,
             Refusal::Inequivalent { .. }
             | Refusal::InUse { .. }
@@ -84,7 +89,7 @@ pub fn check_publish(routing_key: &str, properties: Bytes, body_bytes: u64, user
     codec::peek_frame(&frame, FRAME_MAX).map_err(|error| error.to_string())?;
     body_size(body_bytes, MAX_MESSAGE_BYTES).map_err(|refused| refused.sentence)?;
     let publish = BasicPublish { routing_key: routing_key.into(), ..BasicPublish::default() };
-    message(publish, properties, Bytes::new(), user).map(drop).map_err(|refused| refused.sentence)
+    message(publish, properties, Bytes::new(), user, None).map(drop).map_err(|refused| refused.sentence)
 }
 
 /// Bytes that a content header announces, where they are no more than `most`.
@@ -99,12 +104,14 @@ pub(crate) fn body_size(size: u64, most: u64) -> Result<usize, Exception> {
 ///
 /// # Errors
 ///
-/// Where its properties are malformed, name another user than the one who sends it, or ask for what is not there.
+/// Where its properties are malformed, name another user than the one who sends it, or ask for a direct reply without a
+/// `reply_address`.
 pub(crate) fn message(
     publish: BasicPublish,
     properties: Bytes,
     body: Bytes,
     user: &str,
+    reply_address: Option<&RoutingKey>,
 ) -> Result<(Message, Option<u32>), Exception> {
     let scan = codec::scan_properties(&properties)?;
     if let Some(claimed) = &scan.user
@@ -114,37 +121,29 @@ pub(crate) fn message(
         let sentence = format!("user_id property set to '{claimed}' but authenticated user was '{user}'");
         return Err(Exception::new(Code::PreconditionFailed, sentence));
     }
-    if scan.expires {
-        return Err(Exception::not_implemented("messages with an expiration are not supported; publish without one"));
-    }
-    if scan.copies {
-        return Err(Exception::not_implemented("the headers CC and BCC are not supported; publish once a routing key"));
-    }
+    let annotations = annotations::read(&properties, &scan)?;
     let partition = if scan.partition { partition(&properties)? } else { None };
     let properties = if scan.none {
         Properties::default()
     } else {
-        Properties { format: PropertyFormat::Amqp091, bytes: codec::respelled(properties, &scan) }
+        let mut bytes = codec::respelled(properties, &scan);
+        if scan.copies {
+            bytes = codec::with_headers(&bytes, &["BCC"], &[])?.freeze();
+        }
+        if scan.direct_reply {
+            bytes = replies::addressed(&bytes, reply_address)?;
+        }
+        Properties { format: PropertyFormat::Amqp091, bytes }
     };
     let exchange = ExchangeName::new(publish.exchange)?;
     let routing_key = RoutingKey::new(publish.routing_key)?;
-    Ok((Message { exchange, routing_key, properties, body, annotations: None }, partition))
+    Ok((Message { exchange, routing_key, properties, body, annotations }, partition))
 }
 
 fn partition(properties: &Bytes) -> Result<Option<u32>, Exception> {
     let Some(value) = codec::header(properties, PARTITION_HEADER)? else { return Ok(None) };
     let number = value.as_integer().and_then(|number| u32::try_from(number).ok());
     Ok(Some(number.unwrap_or(NO_PARTITION)))
-}
-
-/// The properties of a message of a log, which say where in it the message lies.
-pub(crate) fn properties_with_offset(properties: &Properties, offset: u64) -> Result<BytesMut, DecodeError> {
-    let none = Bytes::new();
-    let properties = match properties.format {
-        PropertyFormat::None => &none,
-        PropertyFormat::Amqp091 => &properties.bytes,
-    };
-    codec::with_header(properties, "x-stream-offset", offset)
 }
 
 /// Property flags and list as in a content header; empty where there are none.
@@ -172,7 +171,7 @@ mod tests {
 
     /// The properties that a message with these is stored with.
     fn stored(properties: Bytes) -> Bytes {
-        message(BasicPublish::default(), properties, Bytes::new(), "guest").unwrap().0.properties.bytes
+        message(BasicPublish::default(), properties, Bytes::new(), "guest", None).unwrap().0.properties.bytes
     }
 
     #[test]
@@ -204,7 +203,7 @@ mod tests {
     #[test]
     fn a_header_that_names_no_partition_is_refused_only_by_a_topic_that_has_some() {
         let wanted = |value: Value| {
-            message(BasicPublish::default(), with(PARTITION_HEADER, value), Bytes::new(), "guest").unwrap().1
+            message(BasicPublish::default(), with(PARTITION_HEADER, value), Bytes::new(), "guest", None).unwrap().1
         };
         assert_eq!(wanted(Value::I64(3)), Some(3));
         for foreign in [Value::from("eu-west"), Value::I64(-1), Value::I64(1 << 32)] {

@@ -5,11 +5,14 @@ use ferrymq_core::{ByteString, Confirmation, ConsumerId, Delivery, Event, Messag
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
+    annotations,
     channel::Consumer,
     codec::{BASIC_CLASS, BasicAck, BasicCancel, BasicNack, FrameKind, Writer, begin_frame, end_frame},
+    convert,
     fault::{Exception, Stop},
     link::Link,
     output::Output,
+    unsettled::Sent,
 };
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
@@ -20,8 +23,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             Event::Confirms { channel, confirms } => self.on_confirms(channel, confirms),
             Event::ConsumerGone { channel, consumer } => self.on_consumer_gone(channel, consumer),
             Event::Blocked(reason) => self.on_alarm(Some(reason)),
-            // No address for replies is asked for.
-            Event::Reply { .. } => {}
+            Event::Reply { channel, message, memory } => self.on_reply(channel, *message, memory),
             Event::Unblocked => self.on_alarm(None),
             Event::Closing(reason) => return Err(Exception::forced(&reason).into()),
         }
@@ -101,17 +103,24 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         let Some(channel) = self.channels.get(number) else { return };
         let delivery_tag = channel.next_delivery_tag();
         let Some(consumer) = channel.consumers.get(&id) else { return };
-        put_deliver(&mut self.wire.output, number, &consumer.tag, delivery_tag, &delivery);
+        let position = self.wire.position();
+        put_deliver(
+            &mut self.wire.output,
+            number,
+            &consumer.tag,
+            delivery_tag,
+            delivery.redelivered,
+            &delivery.message,
+        );
         let no_ack = consumer.no_ack;
         if !no_ack {
-            channel.unsettled.push(delivery_tag, delivery.id, Some(id));
+            let since = self.timeouts.start();
+            channel.unsettled.push(Sent { delivery_tag, id: delivery.id, consumer: Some(id), position, since });
         }
-        match delivery.id.reader {
-            None => self.put_content(number, &delivery.message),
-            Some(_) => {
-                self.put_content_of_log(number, &delivery);
-                self.unread.end_of_logs = self.wire.written + self.wire.output.len() as u64;
-            }
+        let offset = delivery.id.reader.map(|_| delivery.id.message);
+        self.put_content(number, &delivery.message, offset);
+        if offset.is_some() {
+            self.unread.end_of_logs = self.wire.position();
         }
         if no_ack {
             self.settle_later(Settlement::Accept, |ids| ids.push(delivery.id));
@@ -119,23 +128,15 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         self.keep_until_written(delivery.memory);
     }
 
-    /// A message's header and body.
-    pub(crate) fn put_content(&mut self, number: u16, message: &Message) {
-        let properties = crate::convert::properties_to_amqp(&message.properties);
-        self.wire.output.content(number, properties, &message.body, self.peer.frame_max);
-    }
-
-    /// The same, with its offset.
-    fn put_content_of_log(&mut self, number: u16, delivery: &Delivery) {
-        let Delivery { id, message, .. } = delivery;
-        match crate::convert::properties_with_offset(&message.properties, id.message) {
-            Ok(properties) => self.wire.output.content(number, &properties, &message.body, self.peer.frame_max),
+    /// Writes the header and the body of a message. One of a log has an `offset`.
+    pub(crate) fn put_content(&mut self, number: u16, message: &Message, offset: Option<u64>) {
+        let changed = annotations::write(message, offset, self.peer.frame_max).unwrap_or_else(|error| {
             // Properties are checked when they are published.
-            Err(error) => {
-                tracing::error!(offset = id.message, %error, "the properties of a message of a log cannot be read");
-                self.put_content(number, message);
-            }
-        }
+            tracing::error!(offset, %error, "cannot read the properties of a stored message; they are delivered unchanged");
+            None
+        });
+        let properties = changed.as_deref().unwrap_or_else(|| convert::properties_to_amqp(&message.properties));
+        self.wire.output.content(number, properties, &message.body, self.peer.frame_max);
     }
 
     fn on_confirms(&mut self, number: u16, decided: Vec<(u64, Confirmation)>) {
@@ -177,7 +178,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         self.with_news = numbers;
     }
 
-    fn on_consumer_gone(&mut self, number: u16, consumer: ConsumerId) {
+    pub(crate) fn on_consumer_gone(&mut self, number: u16, consumer: ConsumerId) {
         let Some(channel) = self.channels.get(number) else { return };
         let Some(gone) = channel.remove_consumer(consumer) else {
             if let Some(early) = &mut channel.early {
@@ -194,7 +195,14 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
 }
 
 /// `basic.deliver`, written from what is there: this is done once a message.
-fn put_deliver(output: &mut Output, channel: u16, consumer_tag: &ByteString, delivery_tag: u64, delivery: &Delivery) {
+pub(crate) fn put_deliver(
+    output: &mut Output,
+    channel: u16,
+    consumer_tag: &ByteString,
+    delivery_tag: u64,
+    redelivered: bool,
+    message: &Message,
+) {
     const DELIVER: u16 = 60;
     let out = output.tail();
     let start = begin_frame(out, FrameKind::Method, channel);
@@ -203,18 +211,16 @@ fn put_deliver(output: &mut Output, channel: u16, consumer_tag: &ByteString, del
     let mut writer = Writer::new(out);
     writer.short_string(consumer_tag);
     writer.u64(delivery_tag);
-    writer.bit(delivery.redelivered);
-    writer.short_string(delivery.message.exchange.as_str());
-    writer.short_string(delivery.message.routing_key.as_str());
+    writer.bit(redelivered);
+    writer.short_string(message.exchange.as_str());
+    writer.short_string(message.routing_key.as_str());
     end_frame(out, start);
 }
 
 #[cfg(test)]
 mod tests {
-    use std::num::NonZeroU64;
-
     use bytes::BytesMut;
-    use ferrymq_core::{DeliveryId, ExchangeName, Properties, RoutingKey};
+    use ferrymq_core::{ExchangeName, Properties, RoutingKey};
 
     use super::*;
     use crate::codec::{BasicDeliver, Method, take_frame};
@@ -228,9 +234,8 @@ mod tests {
             body: bytes::Bytes::new(),
             annotations: None,
         };
-        let id = DeliveryId { shard: 1, queue: NonZeroU64::MIN, message: 1, returns: 0, reader: None };
         let mut output = Output::default();
-        put_deliver(&mut output, 9, &"tag".into(), 77, &Delivery { id, redelivered: true, message, memory: None });
+        put_deliver(&mut output, 9, &"tag".into(), 77, true, &message);
         let mut written: BytesMut = output.tail().split();
         let frame = take_frame(&mut written, 4096).unwrap().unwrap();
         assert_eq!(

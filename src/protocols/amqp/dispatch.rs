@@ -14,8 +14,8 @@ use crate::{
     link::Link,
     methods::{
         basic_ack, basic_cancel, basic_consume, basic_get, basic_publish, basic_qos, basic_recover, channel_class,
-        confirm_select, connection_class, exchange_declare, exchange_delete, queue_bind, queue_declare, queue_delete,
-        queue_purge,
+        confirm_select, connection_class, exchange_bind, exchange_declare, exchange_delete, queue_bind, queue_declare,
+        queue_delete, queue_purge, tx_class,
     },
 };
 
@@ -160,6 +160,11 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             Method::ConfirmSelect(select) => Ok(confirm_select::run(self, number, &select)?),
             Method::ExchangeDeclare(declare) => exchange_declare::run(self, number, declare).await,
             Method::ExchangeDelete(delete) => exchange_delete::run(self, number, delete).await,
+            Method::ExchangeBind(bind) => exchange_bind::bind(self, number, bind).await,
+            Method::ExchangeUnbind(unbind) => exchange_bind::unbind(self, number, unbind).await,
+            Method::TxSelect(_) => Ok(tx_class::select(self, number)?),
+            Method::TxCommit(_) => tx_class::commit(self, number).await,
+            Method::TxRollback(_) => Ok(tx_class::roll_back(self, number)?),
             Method::QueueDeclare(declare) => queue_declare::run(self, number, declare).await,
             Method::QueueBind(bind) => queue_bind::bind(self, number, bind).await,
             Method::QueueUnbind(unbind) => queue_bind::unbind(self, number, unbind).await,
@@ -170,14 +175,6 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             Method::ChannelOpen(_) => Err(Exception::new(Code::ChannelError, "second 'channel.open' seen").into()),
             // The answer to a `basic.cancel` of ours, though that asks for none.
             Method::BasicCancelOk(_) | Method::ChannelFlowOk(_) => Ok(()),
-            Method::ExchangeBind(_) | Method::ExchangeUnbind(_) => {
-                let sentence = "bindings between exchanges are not supported; bind the queue to each exchange";
-                Err(Exception::not_implemented(sentence).into())
-            }
-            Method::TxSelect(_) | Method::TxCommit(_) | Method::TxRollback(_) => {
-                let sentence = "transactions are not supported; use publisher confirms (confirm.select)";
-                Err(Exception::not_implemented(sentence).into())
-            }
             other => {
                 let sentence = format!("a client may not send '{}' on channel {number}", other.name());
                 Err(Exception::new(Code::CommandInvalid, sentence).into())

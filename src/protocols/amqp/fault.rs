@@ -21,6 +21,7 @@ pub(crate) enum Code {
     ResourceError = 506,
     NotAllowed = 530,
     NotImplemented = 540,
+    InternalError = 541,
 }
 
 impl Code {
@@ -44,6 +45,7 @@ impl Code {
             Self::ResourceError => "RESOURCE_ERROR",
             Self::NotAllowed => "NOT_ALLOWED",
             Self::NotImplemented => "NOT_IMPLEMENTED",
+            Self::InternalError => "INTERNAL_ERROR",
         }
     }
 
@@ -74,6 +76,10 @@ pub(crate) struct Exception {
 impl Exception {
     pub(crate) fn new(code: Code, sentence: impl Into<String>) -> Self {
         Self { code, sentence: sentence.into(), method: (0, 0) }
+    }
+
+    pub(crate) fn precondition(sentence: impl Into<String>) -> Self {
+        Self::new(Code::PreconditionFailed, sentence)
     }
 
     pub(crate) fn not_implemented(sentence: impl Into<String>) -> Self {

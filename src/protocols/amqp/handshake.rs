@@ -24,7 +24,7 @@ use crate::{
     credentials,
     fault::{Code, Exception, Stop},
     leave,
-    link::Peer,
+    peer::Peer,
     wire::Wire,
 };
 
@@ -100,6 +100,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         memory_of_channels: settings.memory_of_channels.part_of(address.ip()),
         memory_of_deliveries: settings.memory_of_deliveries.part_of(address.ip()),
         memory_of_waiting: settings.memory_of_waiting.part_of(address.ip()),
+        memory_of_transactions: settings.memory_of_transactions.part_of(address.ip()),
         reserve_of_waiting: settings.reserve_of_waiting.part_of(address.ip()),
     };
     Ok(Opened { session, events, peer })
@@ -248,14 +249,14 @@ const LEVEL: (&str, &str) = ("RabbitMQ", "3.13.7");
 fn server_properties(settings: &Settings) -> Table {
     let capabilities = Table::default()
         .with("publisher_confirms", true)
-        .with("exchange_exchange_bindings", false)
+        .with("exchange_exchange_bindings", true)
         .with("basic.nack", true)
         .with("consumer_cancel_notify", true)
         .with("connection.blocked", true)
         .with("consumer_priorities", true)
         .with("authentication_failure_close", true)
         .with("per_consumer_qos", true)
-        .with("direct_reply_to", false);
+        .with("direct_reply_to", true);
     Table::default()
         .with("capabilities", capabilities)
         .with("cluster_name", settings.cluster_name.as_str())

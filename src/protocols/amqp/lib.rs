@@ -11,12 +11,17 @@
 //! | `connection.rs` | [`serve`]: a connection from its socket to its end |
 //! | `handshake.rs`, `credentials.rs` | from the first byte to the open virtual host |
 //! | `link.rs` | an open connection: its state, and how it waits for many things at a time |
+//! | `peer.rs`, `alarm.rs` | its client; `connection.blocked` |
 //! | `requests.rs` | its requests that wait, and their answers |
 //! | `leave.rs` | the broker stops, and lets its clients go |
 //! | `dispatch.rs` | from a frame to the method that it is |
 //! | `methods/` | one file a method: parse, do, answer |
 //! | `deliver.rs` | events of the session, as frames |
 //! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
+//! | `transaction.rs` | the publishes of an open transaction, and their memory |
+//! | `replies.rs` | direct reply-to |
+//! | `timeouts.rs` | consumer timeouts |
+//! | `release.rs` | deliveries go back when their channel ends; which of them have failed |
 //! | `wire.rs`, `output.rs` | the socket, what was read, what is to be written |
 //! | `announced.rs` | a large frame that has begun to come, and whose memory that is |
 //! | `clog.rs` | what waits in requests and behind them, and whose memory that is |
@@ -25,7 +30,7 @@
 //! | `pauses.rs` | consumers get nothing while their shared prefetch is used up |
 //! | `stalls.rs` | what has come for them goes back, where it stays used up |
 //! | `pace.rs` | how fast work may be asked for that nothing else waits for |
-//! | `convert.rs`, `arguments.rs` | between the protocol's words and the domain's |
+//! | `convert.rs`, `arguments/`, `annotations.rs` | between the protocol's words and the domain's |
 //! | `settings.rs` | what may be set of this protocol |
 //! | `counts.rs` | what only this protocol knows to count |
 //! | `complaints.rs` | what is wrong with others, told once a minute |
@@ -40,6 +45,8 @@
 //! - Nothing that a client sends makes it panic, or hold more memory than its limits say.
 //! - What is not there is refused with `NOT_IMPLEMENTED` and a sentence, never passed over.
 
+mod alarm;
+mod annotations;
 mod announced;
 mod arguments;
 mod body;
@@ -65,14 +72,20 @@ mod output;
 mod pace;
 mod patience;
 mod pauses;
+mod peer;
+mod release;
+mod replies;
 mod requests;
 mod settings;
 mod slots;
 mod stalls;
+mod timeouts;
+mod transaction;
 mod unread;
 mod unsettled;
 mod wire;
 
+pub use arguments::headers::read_headers;
 pub use complaints::Complaints;
 pub use connection::{serve, serve_watched};
 pub use convert::check_publish;

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_core::{DeliveryId, Event, EventReceiver, Memory, Session, Settlement, Share, Work};
+use ferrymq_core::{DeliveryId, Event, EventReceiver, Session, Settlement, Share, Work};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{Instant, Sleep, sleep, sleep_until, timeout_at},
@@ -21,18 +21,21 @@ use tokio::{
 
 use crate::{
     Settings,
+    alarm::Alarm,
     announced::Announced,
     channel::{Channel, Channels, Place},
     clog::Clog,
-    codec::{ConnectionBlocked, ConnectionUnblocked, Method},
+    codec::Method,
     fault::{Code, Exception, Stop},
     leave,
     pace::Pace,
     patience::{Patience, unfinished},
     pauses::Resumed,
+    peer::Peer,
     requests::Requests,
     stalls::Stalls,
-    unread::{LITTLE, Unread},
+    timeouts::Timeouts,
+    unread::Unread,
     unsettled::Settling,
     wire::Wire,
 };
@@ -45,33 +48,6 @@ const WATCH: Duration = Duration::from_secs(5);
 /// Events taken at a time.
 const EVENTS: usize = 64;
 
-/// Who is at the other end, and what was agreed upon.
-#[derive(Debug, Clone)]
-pub(crate) struct Peer {
-    pub(crate) user: Arc<str>,
-    pub(crate) virtual_host: String,
-    pub(crate) frame_max: u32,
-    pub(crate) channel_max: u16,
-    /// None where the client wants none.
-    pub(crate) heartbeat: Option<Duration>,
-    /// The client understands `basic.cancel` from the broker.
-    pub(crate) consumer_cancel_notify: bool,
-    /// The client understands `connection.blocked`.
-    pub(crate) blocked: bool,
-    /// What there is for clients of its address.
-    pub(crate) memory: Memory,
-    /// And for their consumers.
-    pub(crate) memory_of_consumers: Memory,
-    /// And for their channels.
-    pub(crate) memory_of_channels: Memory,
-    /// And for what these have unsettled beside the budget.
-    pub(crate) memory_of_deliveries: Memory,
-    /// And for what waits in their requests, and behind these.
-    pub(crate) memory_of_waiting: Memory,
-    /// And for more of that, where they have something to settle.
-    pub(crate) reserve_of_waiting: Memory,
-}
-
 /// What a connection does while it waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Waiting {
@@ -81,19 +57,6 @@ enum Waiting {
     Broker,
     /// For the client to take what it was sent: it must take some.
     Output,
-}
-
-/// What this connection knows of why publishers wait. Only one that publishes is told: some clients send nothing at all
-/// while they are blocked, not even acknowledgements.
-#[derive(Debug, Default)]
-pub(crate) struct Alarm {
-    /// Why publishers wait, where they do.
-    reason: Option<String>,
-    /// This one waits for memory.
-    short: bool,
-    told: bool,
-    /// The last that the client was sent of the two is `connection.blocked`, for an alarm or because the broker stops.
-    is_blocked: bool,
 }
 
 /// What is done on a connection once a request was answered.
@@ -123,6 +86,7 @@ pub(crate) struct Link<'a, S, T: 'a> {
     pub(crate) prefetch_pace: Pace,
     pub(crate) resumed: Resumed,
     pub(crate) stalls: Stalls<'a>,
+    pub(crate) timeouts: Timeouts,
     /// Channels whose clients are to be told of confirms.
     pub(crate) with_news: Vec<u16>,
     pub(crate) alarm: Alarm,
@@ -173,6 +137,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             prefetch_pace: Pace::default(),
             resumed: Resumed::default(),
             stalls: Stalls::default(),
+            timeouts: Timeouts::default(),
             with_news: Vec::new(),
             alarm: Alarm::default(),
             method: (0, 0),
@@ -315,6 +280,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             if let Poll::Ready(stop) = self.poll_background(cx, waiting) {
                 return Poll::Ready(Err(stop));
             }
+            self.poll_timeouts(cx);
             if self.poll_answers(cx) || (self.is_leaving() && !was_leaving) {
                 return Poll::Ready(Ok(()));
             }
@@ -425,46 +391,6 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         Ok(())
     }
 
-    /// Publishers wait, for a reason, or wait no more.
-    pub(crate) fn on_alarm(&mut self, reason: Option<String>) {
-        self.alarm.reason = reason;
-        self.tell_alarm();
-    }
-
-    /// Tells the client why publishers wait, where it is one.
-    pub(crate) fn tell_alarm(&mut self) {
-        let short = self.alarm.short.then_some("low on memory");
-        match self.alarm.reason.as_deref().or(short) {
-            Some(reason)
-                if !self.alarm.told && (short.is_some() || self.channels.open().any(|channel| channel.publishing)) =>
-            {
-                self.alarm.told = true;
-                let reason = reason.into();
-                self.block(ConnectionBlocked { reason });
-            }
-            None if self.alarm.told => {
-                self.alarm.told = false;
-                self.unblock();
-            }
-            _ => {}
-        }
-    }
-
-    /// Tells the client to publish no more, where it understands that.
-    pub(crate) fn block(&mut self, blocked: ConnectionBlocked) {
-        if self.peer.blocked {
-            self.alarm.is_blocked = true;
-            self.send(0, blocked);
-        }
-    }
-
-    /// Takes that back, where it was told.
-    pub(crate) fn unblock(&mut self) {
-        if std::mem::take(&mut self.alarm.is_blocked) {
-            self.send(0, ConnectionUnblocked {});
-        }
-    }
-
     /// Waits until the client took what it was sent. Its turn beyond the budget of memory runs meanwhile.
     pub(crate) async fn drain(&mut self) -> Result<(), Stop> {
         while let Some(until) = self.incoming.until() {
@@ -570,21 +496,5 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
             sleep.as_mut().reset(silent_at.map_or(speak_at, |at| at.min(speak_at)));
         }
         Poll::Pending
-    }
-
-    /// Ends the use of the session: what the client got and did not settle goes back. What its consumers hold goes
-    /// back when the session is dropped. Gives the socket, with the memory of what is still to be written, where there is any.
-    pub(crate) fn release(mut self) -> (Wire<T>, Option<Share>) {
-        self.settle_now();
-        let mut ids = Vec::new();
-        for channel in self.channels.open() {
-            ids.extend(channel.unsettled.drain().filter(|(_, consumer)| consumer.is_none()).map(|(id, _)| id));
-        }
-        if !ids.is_empty() {
-            self.session.settle(&ids, Settlement::Requeue);
-        }
-        let (waits, mut memory) = (self.wire.output.len().saturating_sub(LITTLE) as u64, self.unread.memory);
-        let has_memory = waits <= memory.taken() || memory.try_take(waits - memory.taken());
-        (self.wire, has_memory.then_some(memory))
     }
 }

@@ -48,6 +48,9 @@ pub struct Settings {
     /// More of that where it is used up, only for connections with deliveries to settle on a channel where no request waits:
     /// their acknowledgements may be what ends the wait.
     pub reserve_of_waiting: Memory,
+    /// What messages take until their transactions end; each address has a part of it. Nobody waits for it: the channel of a
+    /// transaction that gets none is closed.
+    pub memory_of_transactions: Memory,
     /// Of the changes of shared prefetches, over all connections.
     pub prefetch_pace: Pace,
     /// Where its connections are counted.
@@ -75,6 +78,7 @@ impl Default for Settings {
             memory_of_input: Memory::default(),
             memory_of_waiting: Memory::default(),
             reserve_of_waiting: Memory::default(),
+            memory_of_transactions: Memory::default(),
             prefetch_pace: Pace::default(),
             counts: Arc::default(),
             failed_handshakes: Arc::default(),

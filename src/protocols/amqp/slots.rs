@@ -103,6 +103,11 @@ impl Slots {
         self.high.remove(&number);
     }
 
+    /// Returns the numbers that have a slot.
+    pub(crate) fn numbers(&self) -> impl Iterator<Item = u16> {
+        (0..).take(self.low.len()).chain(self.high.keys().copied())
+    }
+
     /// All that there are, by number.
     pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut Slot> {
         self.low.iter_mut().chain(self.high.values_mut())

@@ -20,6 +20,8 @@ pub(crate) const LITTLE: usize = 128 * 1024;
 /// Where more than this waits beside deliveries, no requests are read, whatever memory there is. High, so that a client that
 /// publishes all before it reads its confirms gets far.
 const REQUESTS_MARK: usize = 8 * 1024 * 1024;
+/// Where more than this waits beside deliveries, direct replies are dropped: nothing can slow their senders down.
+const REPLIES_MARK: usize = 32 * 1024 * 1024;
 /// Batches that room is kept for: those of one window.
 const ROOM: usize = 1024;
 
@@ -142,6 +144,17 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
         if let Some(memory) = memory.and_then(Arc::into_inner) {
             self.unread.memory.absorb(memory);
         }
+    }
+
+    /// Returns whether a direct reply of so many bytes may be written, and keeps memory for it until it is.
+    pub(crate) fn admit_reply(&mut self, bytes: usize, memory: Option<Arc<Share>>) -> bool {
+        let waits = self.unread.beside_windows(self.wire.output.len());
+        if waits > REPLIES_MARK {
+            return false;
+        }
+        self.keep_until_written(memory);
+        let missing = ((waits + bytes).saturating_sub(LITTLE) as u64).saturating_sub(self.unread.memory.taken());
+        missing == 0 || self.unread.memory.try_take(missing)
     }
 
     /// Gives back the memory of what was written.

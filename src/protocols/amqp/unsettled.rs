@@ -26,13 +26,29 @@ impl Settling {
     }
 }
 
+/// A delivery that its client has to settle.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sent {
+    pub(crate) delivery_tag: u64,
+    pub(crate) id: DeliveryId,
+    /// None where it was got, not delivered.
+    pub(crate) consumer: Option<ConsumerId>,
+    /// Where it begins among all bytes for the client.
+    pub(crate) position: u64,
+    /// When its consumer timeout starts, by the clock of `timeouts.rs`.
+    pub(crate) since: u32,
+}
+
 #[derive(Debug)]
 struct Entry {
-    delivery_tag: u64,
-    id: DeliveryId,
-    /// None where it was got, not delivered.
-    consumer: Option<ConsumerId>,
+    sent: Sent,
     settled: bool,
+}
+
+impl Entry {
+    fn unsettled(&self) -> Option<Sent> {
+        (!self.settled).then_some(self.sent)
+    }
 }
 
 /// Deliveries by their tags, oldest first.
@@ -43,6 +59,12 @@ struct Entry {
 pub(crate) struct Unsettled {
     entries: VecDeque<Entry>,
     gaps: usize,
+    /// Settlements of the open transaction. Their deliveries use up prefetch and memory until it has committed.
+    deferred: Vec<(Sent, Settlement)>,
+    /// The number of settlements in a commit that is in flight.
+    committing: usize,
+    /// The highest tag that a consumer timeout took back.
+    revoked_up_to: u64,
 }
 
 /// No such delivery is unsettled.
@@ -51,34 +73,109 @@ pub(crate) struct UnknownTag(pub(crate) u64);
 
 impl Unsettled {
     pub(crate) fn len(&self) -> usize {
-        self.entries.len() - self.gaps
+        self.entries.len() - self.gaps + self.deferred.len() + self.committing
     }
 
     /// Tags must grow.
-    pub(crate) fn push(&mut self, delivery_tag: u64, id: DeliveryId, consumer: Option<ConsumerId>) {
-        self.entries.push_back(Entry { delivery_tag, id, consumer, settled: false });
+    pub(crate) fn push(&mut self, sent: Sent) {
+        self.entries.push_back(Entry { sent, settled: false });
     }
 
     /// Takes out one delivery, or all up to it; tag 0 and `multiple` are all that there are.
     pub(crate) fn settle(&mut self, tag: u64, multiple: bool, ids: &mut Vec<DeliveryId>) -> Result<(), UnknownTag> {
+        let mut add = |sent: Sent| ids.push(sent.id);
+        match self.take(tag, multiple, &mut add) {
+            // A consumer that has timed out may still finish its work. That must not close the channel for the others.
+            Err(_) if (1..=self.revoked_up_to).contains(&tag) => {
+                if multiple {
+                    self.take_first(self.entries.partition_point(|entry| entry.sent.delivery_tag <= tag), add);
+                }
+                Ok(())
+            }
+            taken => taken,
+        }
+    }
+
+    /// As [`Self::settle`], but keeps the settlement until the transaction ends.
+    pub(crate) fn defer(&mut self, tag: u64, multiple: bool, settlement: Settlement) -> Result<(), UnknownTag> {
+        let mut deferred = std::mem::take(&mut self.deferred);
+        let taken = self.take(tag, multiple, |sent| deferred.push((sent, settlement)));
+        self.deferred = deferred;
+        taken
+    }
+
+    /// Returns the deferred settlements. They count as unsettled until [`Self::end_commit`].
+    pub(crate) fn begin_commit(&mut self) -> Vec<(DeliveryId, Settlement)> {
+        self.committing = self.deferred.len();
+        std::mem::take(&mut self.deferred).into_iter().map(|(sent, settlement)| (sent.id, settlement)).collect()
+    }
+
+    /// Returns the number of settlements that the commit had.
+    pub(crate) fn end_commit(&mut self) -> usize {
+        std::mem::take(&mut self.committing)
+    }
+
+    /// Forgets the deferred settlements, so that their deliveries can be settled again.
+    pub(crate) fn roll_back(&mut self) {
+        if self.deferred.is_empty() {
+            return;
+        }
+        self.remove_gaps();
+        self.entries
+            .extend(std::mem::take(&mut self.deferred).into_iter().map(|(sent, _)| Entry { sent, settled: false }));
+        self.entries.make_contiguous().sort_by_key(|entry| entry.sent.delivery_tag);
+    }
+
+    /// Takes out the deliveries of consumers that have timed out. Late settlements of these are ignored.
+    pub(crate) fn revoke(&mut self, has_timed_out: impl Fn(ConsumerId) -> bool) -> Vec<DeliveryId> {
+        let mut ids = Vec::new();
+        for entry in &mut self.entries {
+            if !entry.settled && entry.sent.consumer.is_some_and(&has_timed_out) {
+                entry.settled = true;
+                ids.push(entry.sent.id);
+                self.revoked_up_to = self.revoked_up_to.max(entry.sent.delivery_tag);
+            }
+        }
+        self.remove_gaps();
+        ids
+    }
+
+    fn take(&mut self, tag: u64, multiple: bool, mut each: impl FnMut(Sent)) -> Result<(), UnknownTag> {
         if multiple && tag == 0 {
-            ids.extend(self.entries.drain(..).filter(|entry| !entry.settled).map(|entry| entry.id));
-            self.gaps = 0;
+            self.take_all(each);
             return Ok(());
         }
-        let at = self.entries.binary_search_by_key(&tag, |entry| entry.delivery_tag).map_err(|_| UnknownTag(tag))?;
+        let at =
+            self.entries.binary_search_by_key(&tag, |entry| entry.sent.delivery_tag).map_err(|_| UnknownTag(tag))?;
         let entry = self.entries.get_mut(at).filter(|entry| !entry.settled).ok_or(UnknownTag(tag))?;
         if multiple {
-            let before = ids.len();
-            ids.extend(self.entries.drain(..=at).filter(|entry| !entry.settled).map(|entry| entry.id));
-            self.gaps -= at + 1 - (ids.len() - before);
+            self.take_first(at + 1, each);
         } else {
-            ids.push(entry.id);
+            each(entry.sent);
             entry.settled = true;
             self.gaps += 1;
         }
         self.close_gaps();
         Ok(())
+    }
+
+    /// Takes out all whose settlement is not deferred.
+    pub(crate) fn take_all(&mut self, each: impl FnMut(Sent)) {
+        self.take_first(self.entries.len(), each);
+    }
+
+    fn take_first(&mut self, entries: usize, mut each: impl FnMut(Sent)) {
+        for entry in self.entries.drain(..entries) {
+            match entry.unsettled() {
+                Some(sent) => each(sent),
+                None => self.gaps -= 1,
+            }
+        }
+    }
+
+    fn remove_gaps(&mut self) {
+        self.entries.retain(|entry| !entry.settled);
+        self.gaps = 0;
     }
 
     fn close_gaps(&mut self) {
@@ -87,8 +184,7 @@ impl Unsettled {
             self.gaps -= 1;
         }
         if self.gaps > 64 && self.gaps * 2 > self.entries.len() {
-            self.entries.retain(|entry| !entry.settled);
-            self.gaps = 0;
+            self.remove_gaps();
         }
     }
 
@@ -97,10 +193,9 @@ impl Unsettled {
         self.entries.shrink_to(deliveries);
     }
 
-    /// All of them, with their consumers.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = (DeliveryId, Option<ConsumerId>)> + '_ {
-        self.gaps = 0;
-        self.entries.drain(..).filter(|entry| !entry.settled).map(|entry| (entry.id, entry.consumer))
+    /// Returns all of them, except those of a commit in flight, which are the session's.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Sent> + '_ {
+        self.deferred.iter().map(|(sent, _)| *sent).chain(self.entries.iter().filter_map(Entry::unsettled))
     }
 }
 
@@ -114,10 +209,14 @@ mod tests {
         DeliveryId { shard: 1, queue: NonZeroU64::MIN, message, returns: 0, reader: None }
     }
 
+    fn sent(tag: u64) -> Sent {
+        Sent { delivery_tag: tag, id: id(tag), consumer: None, position: 0, since: 0 }
+    }
+
     fn unsettled(tags: impl IntoIterator<Item = u64>) -> Unsettled {
         let mut unsettled = Unsettled::default();
         for tag in tags {
-            unsettled.push(tag, id(tag), None);
+            unsettled.push(sent(tag));
         }
         unsettled
     }
@@ -151,7 +250,7 @@ mod tests {
     fn one_that_is_never_settled_does_not_keep_the_others() {
         let mut unsettled = unsettled([1]);
         for tag in 2..10_000 {
-            unsettled.push(tag, id(tag), None);
+            unsettled.push(sent(tag));
             assert_eq!(settle(&mut unsettled, tag, false), Ok(vec![tag]));
         }
         assert_eq!(unsettled.len(), 1);

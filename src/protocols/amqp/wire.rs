@@ -65,6 +65,8 @@ pub(crate) struct Wire<T> {
     failure: Option<io::ErrorKind>,
     /// Bytes that were written in all.
     pub(crate) written: u64,
+    /// The part of these that was thrown away because the socket is broken.
+    discarded: u64,
     pub(crate) last_read: Instant,
     pub(crate) last_written: Instant,
 }
@@ -86,6 +88,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             unflushed: false,
             failure: None,
             written: 0,
+            discarded: 0,
             last_read: now,
             last_written: now,
         }
@@ -236,8 +239,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Wire<T> {
             let Poll::Ready(Err(error)) = self.poll_write(cx) else { return false };
             self.failure = Some(error.kind());
         }
-        self.written += std::mem::take(&mut self.output).len() as u64;
+        let discarded = std::mem::take(&mut self.output).len() as u64;
+        self.written += discarded;
+        self.discarded += discarded;
         !was_broken
+    }
+
+    /// Returns the number of bytes that the socket has taken.
+    pub(crate) fn sent(&self) -> u64 {
+        self.written - self.discarded
+    }
+
+    /// Returns where the next frame begins among all bytes for the client.
+    pub(crate) fn position(&self) -> u64 {
+        self.written + self.output.len() as u64
     }
 
     /// Writes until nothing is left or the socket takes no more.

@@ -103,7 +103,8 @@ pub(crate) fn connections() -> Vec<Vec<u8>> {
 /// Frames of a channel that is open: a queue, a message, and who gets it.
 fn busy() -> BytesMut {
     let mut out = BytesMut::new();
-    let arguments = Table::default().with("x-max-length", "9").with("nested", Table::default().with("flag", true));
+    let arguments =
+        Table::default().with("x-max-length", Value::I32(9)).with("nested", Table::default().with("flag", true));
     let methods: [Method; 4] = [
         QueueDeclare { queue: "q".into(), arguments, ..Default::default() }.into(),
         QueueBind { queue: "q".into(), exchange: "amq.topic".into(), routing_key: "a.#".into(), ..Default::default() }

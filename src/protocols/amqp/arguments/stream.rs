@@ -1,5 +1,4 @@
-//! The arguments of declarations: what is there is taken, what would change the meaning and is not there is refused,
-//! and the rest, which only tunes or annotates, is passed over.
+//! The arguments of streams, which are logs here, and of their consumers.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,9 +6,10 @@ use ferrymq_core::{
     ByteString, LogDeclaration, LogFilter, LogKey, LogPosition, Properties, PropertyFormat, RoutingKey,
 };
 
+use super::invalid;
 use crate::{
     codec::{self, Table, Value},
-    fault::{Code, Exception},
+    fault::Exception,
 };
 
 /// The header with a message's key in a log.
@@ -19,76 +19,8 @@ const MOST_KEYS: usize = 256;
 /// Bytes of all of them.
 const MOST_KEY_BYTES: usize = 16 * 1024;
 
-/// Arguments of a queue that only a log has.
-const OF_LOGS: [&str; 2] = ["x-max-age", "x-max-length-bytes"];
-
-/// Arguments of a queue that give it a meaning that there is none of here.
-const OF_QUEUES: [&str; 14] = [
-    "x-consumer-timeout",
-    "x-dead-letter-exchange",
-    "x-dead-letter-routing-key",
-    "x-dead-letter-strategy",
-    "x-delivery-limit",
-    "x-expires",
-    "x-max-age",
-    "x-max-length",
-    "x-max-length-bytes",
-    "x-max-priority",
-    "x-message-deduplication",
-    "x-message-ttl",
-    "x-overflow",
-    "x-single-active-consumer",
-];
-
-/// The same, of an exchange.
-const OF_EXCHANGES: [&str; 3] = ["alternate-exchange", "x-delayed-type", "x-message-deduplication"];
-
-fn refuse(arguments: &Table, names: &[&str], but: &[&str], of: &str) -> Result<(), Exception> {
-    let mut refused = arguments.0.iter().filter(|(name, _)| names.contains(&&**name) && !but.contains(&&**name));
-    match refused.next() {
-        Some((name, _)) => {
-            let sentence = format!("the argument '{name}' of {of} is not supported; declare it without");
-            Err(Exception::not_implemented(sentence))
-        }
-        None => Ok(()),
-    }
-}
-
-fn invalid(name: &str, what: &str) -> Exception {
-    Exception::new(Code::PreconditionFailed, format!("invalid arg '{name}': {what}"))
-}
-
-/// What a queue's arguments ask for.
-#[derive(Debug, PartialEq, Eq, Default)]
-pub(crate) struct QueueArguments {
-    /// Copies on distinct nodes.
-    pub(crate) mirrors: Option<u8>,
-    /// It is a log.
-    pub(crate) log: Option<LogDeclaration>,
-}
-
-/// Reads the arguments of `queue.declare`.
-pub(crate) fn of_queue(arguments: &Table) -> Result<QueueArguments, Exception> {
-    let is_log = match arguments.get("x-queue-type").map(Value::as_text) {
-        None | Some(Some("classic" | "quorum")) => false,
-        Some(Some("stream")) => true,
-        Some(Some(other)) => return Err(invalid("x-queue-type", &format!("unknown queue type '{other}'"))),
-        Some(None) => return Err(invalid("x-queue-type", "a string is needed")),
-    };
-    refuse(arguments, &OF_QUEUES, if is_log { &OF_LOGS } else { &[] }, "a queue")?;
-    let group_size = if is_log { "x-initial-cluster-size" } else { "x-quorum-initial-group-size" };
-    let mirrors = match arguments.get(group_size) {
-        None => None,
-        Some(value) => {
-            let size = value.as_integer().and_then(|size| u8::try_from(size).ok()).filter(|size| *size > 0);
-            Some(size.ok_or_else(|| invalid(group_size, "a number from 1 to 255 is needed"))?)
-        }
-    };
-    let log = if is_log { Some(of_log(arguments)?) } else { None };
-    Ok(QueueArguments { mirrors, log })
-}
-
-fn of_log(arguments: &Table) -> Result<LogDeclaration, Exception> {
+/// Reads the retention of a stream.
+pub(super) fn of_log(arguments: &Table) -> Result<LogDeclaration, Exception> {
     let age = arguments.get("x-max-age").map(|value| {
         let age = value.as_text().and_then(span).filter(|age| !age.is_zero());
         age.ok_or_else(|| invalid("x-max-age", "a number and a unit are needed: Y, M, D, h, m or s, such as '7D'"))
@@ -115,21 +47,6 @@ fn span(text: &str) -> Option<Duration> {
     };
     let number = number.bytes().all(|byte| byte.is_ascii_digit()).then(|| number.parse::<u64>().ok())??;
     number.checked_mul(seconds).map(Duration::from_secs)
-}
-
-/// Reads the arguments of `exchange.declare`.
-pub(crate) fn of_exchange(arguments: &Table) -> Result<(), Exception> {
-    refuse(arguments, &OF_EXCHANGES, &[], "an exchange")
-}
-
-/// What a consumer's arguments ask for.
-#[derive(Debug, PartialEq, Eq, Default)]
-pub(crate) struct ConsumerArguments {
-    pub(crate) priority: i32,
-    /// Where it begins in a log.
-    pub(crate) position: Option<LogPosition>,
-    /// What it wants of a log.
-    pub(crate) filter: Option<Keys>,
 }
 
 /// The keys of the messages that a consumer of a log wants.
@@ -181,20 +98,7 @@ fn key_of(properties: &Properties) -> LogKey {
     }
 }
 
-/// Reads the arguments of `basic.consume`. A span counts back from the time that the brokers agree on, in milliseconds since 1970.
-pub(crate) fn of_consumer(arguments: &Table, agreed_time: Option<u64>) -> Result<ConsumerArguments, Exception> {
-    let priority = match arguments.get("x-priority") {
-        None => 0,
-        Some(value) => value
-            .as_integer()
-            .and_then(|priority| i32::try_from(priority).ok())
-            .ok_or_else(|| invalid("x-priority", "a whole number of 32 bits is needed"))?,
-    };
-    let position = arguments.get("x-stream-offset").map(|value| position(value, agreed_time)).transpose()?;
-    Ok(ConsumerArguments { priority, position, filter: keys(arguments)? })
-}
-
-fn keys(arguments: &Table) -> Result<Option<Keys>, Exception> {
+pub(super) fn keys(arguments: &Table) -> Result<Option<Keys>, Exception> {
     let Some(wanted) = arguments.get("x-stream-filter") else { return Ok(None) };
     let wanted: Option<Vec<String>> = match wanted {
         Value::Array(several) => several.iter().map(|value| value.as_text().map(str::to_owned)).collect(),
@@ -214,7 +118,7 @@ fn keys(arguments: &Table) -> Result<Option<Keys>, Exception> {
     Ok(Some(Keys { wanted, unfiltered }))
 }
 
-fn position(value: &Value, agreed_time: Option<u64>) -> Result<LogPosition, Exception> {
+pub(super) fn position(value: &Value, agreed_time: Option<u64>) -> Result<LogPosition, Exception> {
     let found = match (value, value.as_text()) {
         (_, Some("first")) => Some(LogPosition::First),
         (_, Some("last")) => Some(LogPosition::Last),
@@ -236,28 +140,19 @@ fn position(value: &Value, agreed_time: Option<u64>) -> Result<LogPosition, Exce
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{
+        arguments::{Arguments, QueueArguments, of_consumer},
+        fault::Code,
+    };
 
-    #[test]
-    fn an_argument_that_would_change_what_a_queue_does_is_refused_by_name() {
-        let refused = of_queue(&Table::default().with("x-message-ttl", "60000")).unwrap_err();
-        assert_eq!(
-            refused.text(),
-            "NOT_IMPLEMENTED - the argument 'x-message-ttl' of a queue is not supported; declare it without"
-        );
-    }
-
-    #[test]
-    fn a_queue_type_that_is_ours_and_arguments_that_only_tune_are_taken() {
-        for kind in ["classic", "quorum"] {
-            let arguments = Table::default().with("x-queue-type", kind).with("x-queue-mode", "lazy");
-            assert_eq!(of_queue(&arguments), Ok(QueueArguments::default()));
-        }
+    fn of_queue(table: &Table) -> Result<QueueArguments, Exception> {
+        crate::arguments::of_queue(&Arguments { table, kind: ferrymq_core::Kind::Queue, name: "q", virtual_host: "/" })
     }
 
     #[test]
     fn the_group_size_is_the_number_of_mirrors() {
         let arguments = |size| Table(vec![("x-quorum-initial-group-size".into(), Value::I32(size))]);
-        assert_eq!(of_queue(&arguments(5)), Ok(QueueArguments { mirrors: Some(5), log: None }));
+        assert_eq!(of_queue(&arguments(5)), Ok(QueueArguments { mirrors: Some(5), ..Default::default() }));
         assert!(of_queue(&arguments(0)).is_err());
         assert!(of_queue(&arguments(-1)).is_err());
     }
@@ -268,7 +163,7 @@ mod tests {
         let mut bounded = stream.clone();
         bounded.0.push(("x-max-length-bytes".into(), Value::I64(1 << 30)));
         let log = LogDeclaration { age: Some(Duration::from_secs(7 * 24 * 60 * 60)), bytes: Some(1 << 30) };
-        assert_eq!(of_queue(&bounded), Ok(QueueArguments { mirrors: None, log: Some(log) }));
+        assert_eq!(of_queue(&bounded), Ok(QueueArguments { log: Some(log), ..Default::default() }));
         assert!(of_queue(&stream.with("x-message-ttl", "1")).is_err());
         assert!(of_queue(&Table::default().with("x-max-age", "7D")).is_err());
         for wrong in ["", "7", "D", "7d", "-1s", "0s", "99999999999999999999Y", "1é"] {

@@ -42,8 +42,14 @@ pub struct PropertyScan {
     pub none: bool,
     /// The user who published it, as the publisher says.
     pub user: Option<Bytes>,
-    /// It says when it expires.
-    pub expires: bool,
+    /// The property `expiration`.
+    pub expiration: Option<Bytes>,
+    /// The property `priority`.
+    pub priority: Option<u8>,
+    /// The property `reply-to` asks for a direct reply.
+    pub direct_reply: bool,
+    /// It has the header `x-delay`.
+    pub delay: bool,
     /// A header names more keys to be routed by: `CC` or `BCC`.
     pub copies: bool,
     /// A header names the partition that it is to go to: [`PARTITION_HEADER`].
@@ -54,6 +60,10 @@ pub struct PropertyScan {
 
 /// The header that names the partition of a topic that a message is to go to, counted from 0.
 pub const PARTITION_HEADER: &str = "x-partition";
+/// The header with the milliseconds for which a delayed exchange keeps a message.
+pub(crate) const DELAY_HEADER: &str = "x-delay";
+/// The pseudo-queue of direct replies.
+pub(crate) const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 
 const CONTENT_TYPE: u16 = 1 << 15;
 const CONTENT_ENCODING: u16 = 1 << 14;
@@ -93,6 +103,7 @@ pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> 
     if flags & HEADERS != 0 {
         let mut each = |name: &[u8]| {
             scan.copies |= name == b"CC" || name == b"BCC";
+            scan.delay |= name == DELAY_HEADER.as_bytes();
             scan.partition |= name == PARTITION_HEADER.as_bytes();
         };
         scan_table(&mut reader, &mut each, &mut |place| scan.to_respell.push(place))?;
@@ -101,12 +112,16 @@ pub fn scan_properties(properties: &Bytes) -> Result<PropertyScan, DecodeError> 
         reader.u8()?;
     }
     if flags & PRIORITY != 0 {
-        reader.u8()?;
+        scan.priority = Some(reader.u8()?);
     }
     step_over(&mut reader, CORRELATION_ID)?;
-    step_over(&mut reader, REPLY_TO)?;
-    step_over(&mut reader, EXPIRATION)?;
-    scan.expires = flags & EXPIRATION != 0;
+    if flags & REPLY_TO != 0 {
+        let length = reader.u8()?;
+        scan.direct_reply = reader.take(length.into())? == DIRECT_REPLY_TO.as_bytes();
+    }
+    if flags & EXPIRATION != 0 {
+        scan.expiration = Some(short_string(&mut reader)?);
+    }
     step_over(&mut reader, MESSAGE_ID)?;
     if flags & TIMESTAMP != 0 {
         reader.u64()?;
@@ -168,13 +183,78 @@ pub fn header(properties: &Bytes, name: &str) -> Result<Option<Value>, DecodeErr
     Table::find(reader, name)
 }
 
+/// Returns the headers, except those that have a name which is not UTF-8.
+///
+/// # Errors
+///
+/// [`DecodeError`] where the properties are malformed.
+pub fn headers(properties: &Bytes) -> Result<Table, DecodeError> {
+    let (mut reader, mut headers) = (Reader::new(properties), Table::default());
+    if before_headers(&mut reader)? & HEADERS == 0 {
+        return Ok(headers);
+    }
+    let encoded = reader.long_string()?;
+    let mut entries = Reader::new(&encoded);
+    while entries.left() > 0 {
+        let from = entries.place();
+        scan_entry(&mut entries, &mut |_| {})?;
+        let entry = encoded.slice(from..entries.place());
+        headers.0.extend(Table::read_entries(&mut Reader::new(&entry), 1).unwrap_or_default().0);
+    }
+    Ok(headers)
+}
+
+/// Returns the properties with this `reply-to`.
+pub(crate) fn with_reply_to(properties: &Bytes, address: &str) -> Result<Bytes, DecodeError> {
+    with_text(properties, REPLY_TO, Some(address))
+}
+
+/// Returns the properties without `expiration`.
+pub(crate) fn without_expiration(properties: &Bytes) -> Result<Bytes, DecodeError> {
+    with_text(properties, EXPIRATION, None)
+}
+
+/// Sets or removes the property of `flag`, which is [`REPLY_TO`] or [`EXPIRATION`].
+fn with_text(properties: &Bytes, flag: u16, text: Option<&str>) -> Result<Bytes, DecodeError> {
+    let mut reader = Reader::new(properties);
+    let flags = before_headers(&mut reader)?;
+    if flags & flag == 0 && text.is_none() {
+        return Ok(properties.clone());
+    }
+    if flags & HEADERS != 0 {
+        reader.long_string()?;
+    }
+    reader.take((flags & (DELIVERY_MODE | PRIORITY)).count_ones() as usize)?;
+    step_over(&mut reader, flags & CORRELATION_ID != 0)?;
+    step_over(&mut reader, flag == EXPIRATION && flags & REPLY_TO != 0)?;
+    let mut out = BytesMut::with_capacity(properties.len() + text.map_or(0, str::len));
+    out.put_u16(if text.is_some() { flags | flag } else { flags & !flag });
+    out.put_slice(properties.get(2..reader.place()).unwrap_or_default());
+    step_over(&mut reader, flags & flag != 0)?;
+    if let Some(text) = text {
+        Writer::new(&mut out).short_string(text);
+    }
+    out.put_slice(reader.take(reader.left())?);
+    Ok(out.freeze())
+}
+
 /// Properties with one more header, a 64-bit integer, in the place of any other of that name.
 ///
 /// # Errors
 ///
 /// [`DecodeError`] where the properties are malformed.
 pub fn with_header(properties: &Bytes, name: &str, value: u64) -> Result<BytesMut, DecodeError> {
-    let mut out = BytesMut::with_capacity(properties.len() + name.len() + 16);
+    with_headers(properties, &[], &[(name, Value::I64(value.cast_signed()))])
+}
+
+/// Returns the properties without the headers `removed`, and with `added` in the place of any others of their names.
+///
+/// # Errors
+///
+/// [`DecodeError`] where the properties are malformed.
+pub fn with_headers(properties: &Bytes, removed: &[&str], added: &[(&str, Value)]) -> Result<BytesMut, DecodeError> {
+    let names = || removed.iter().copied().chain(added.iter().map(|(name, _)| *name));
+    let mut out = BytesMut::with_capacity(properties.len() + 48 * added.len());
     let mut reader = Reader::new(properties);
     let flags = if properties.is_empty() { 0 } else { before_headers(&mut reader)? };
     out.put_u16(flags | HEADERS);
@@ -193,14 +273,15 @@ pub fn with_header(properties: &Bytes, name: &str, value: u64) -> Result<BytesMu
         while entries.left() > 0 && wrong.is_ok() {
             let from = headers.len() - entries.left();
             match scan_entry(&mut entries, &mut |_| {}) {
-                Ok(known) if known == name.as_bytes() => {}
+                Ok(known) if names().any(|name| name.as_bytes() == known) => {}
                 Ok(_) => writer.raw(headers.get(from..headers.len() - entries.left()).unwrap_or_default()),
                 Err(error) => wrong = Err(error),
             }
         }
-        writer.short_string(name);
-        writer.u8(b'l');
-        writer.u64(value);
+        for (name, value) in added {
+            writer.short_string(name);
+            value.write(writer);
+        }
     });
     wrong?;
     let left = reader.left();

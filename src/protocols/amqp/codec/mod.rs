@@ -19,7 +19,11 @@ mod reader;
 mod table;
 mod writer;
 
-pub use content::{ContentHeader, PARTITION_HEADER, PropertyScan, header, respelled, scan_properties, with_header};
+pub use content::{
+    ContentHeader, PARTITION_HEADER, PropertyScan, header, headers, respelled, scan_properties, with_header,
+    with_headers,
+};
+pub(crate) use content::{DELAY_HEADER, DIRECT_REPLY_TO, with_reply_to, without_expiration};
 pub use error::DecodeError;
 pub use frame::{
     Frame, FrameError, FrameKind, FrameSlice, MINIMUM_FRAME_BYTES, OVERHEAD_BYTES, peek_frame, put_body,

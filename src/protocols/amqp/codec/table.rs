@@ -84,6 +84,29 @@ impl Value {
         })
     }
 
+    /// Returns RabbitMQ's name of its type, which errors quote.
+    pub(crate) fn type_name(&self) -> &'static str {
+        match self {
+            Self::Boolean(_) => "bool",
+            Self::I8(_) => "byte",
+            Self::U8(_) => "unsignedbyte",
+            Self::I16(_) => "short",
+            Self::U16(_) => "unsignedshort",
+            Self::I32(_) => "signedint",
+            Self::U32(_) => "unsignedint",
+            Self::F32(_) => "float",
+            Self::F64(_) => "double",
+            Self::LongString(_) => "longstr",
+            Self::ByteArray(_) => "binary",
+            Self::Timestamp(_) => "timestamp",
+            Self::Array(_) => "array",
+            Self::Table(_) => "table",
+            Self::I64(_) | Self::U64(_) => "long",
+            Self::Decimal { .. } => "decimal",
+            Self::Void => "void",
+        }
+    }
+
     fn read(reader: &mut Reader<'_>, depth: usize) -> Result<Self, DecodeError> {
         Ok(match reader.u8()? {
             b't' => Self::Boolean(reader.u8()? != 0),
@@ -108,7 +131,7 @@ impl Value {
         })
     }
 
-    fn write(&self, writer: &mut Writer<'_>) {
+    pub(crate) fn write(&self, writer: &mut Writer<'_>) {
         match self {
             Self::Boolean(value) => {
                 writer.u8(b't');

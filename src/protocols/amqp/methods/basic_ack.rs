@@ -5,8 +5,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{BasicAck, BasicNack, BasicReject},
-    fault::{Code, Exception},
+    fault::Exception,
     link::Link,
+    unsettled::UnknownTag,
 };
 
 pub(crate) fn ack<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -22,7 +23,8 @@ pub(crate) fn nack<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: &BasicNack,
 ) -> Result<(), Exception> {
-    settle(link, number, unwanted(method.requeue), method.delivery_tag, method.multiple)
+    let settlement = if method.requeue { Settlement::Requeue } else { Settlement::Discard };
+    settle(link, number, settlement, method.delivery_tag, method.multiple)
 }
 
 pub(crate) fn reject<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -30,11 +32,13 @@ pub(crate) fn reject<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: &BasicReject,
 ) -> Result<(), Exception> {
-    settle(link, number, unwanted(method.requeue), method.delivery_tag, false)
+    // Unlike a nack, this counts against the delivery limit, as in RabbitMQ 4.3.
+    let settlement = if method.requeue { Settlement::Fail } else { Settlement::Discard };
+    settle(link, number, settlement, method.delivery_tag, false)
 }
 
-fn unwanted(requeue: bool) -> Settlement {
-    if requeue { Settlement::Requeue } else { Settlement::Discard }
+fn unknown(UnknownTag(tag): UnknownTag) -> Exception {
+    Exception::precondition(format!("unknown delivery tag {tag}"))
 }
 
 fn settle<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -44,13 +48,17 @@ fn settle<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     tag: u64,
     multiple: bool,
 ) -> Result<(), Exception> {
+    let channel = link.channel(number)?;
+    if channel.transaction.is_some() {
+        return channel.unsettled.defer(tag, multiple, settlement).map_err(unknown);
+    }
     // Taken out of the link while both are in use.
-    let mut unsettled = std::mem::take(&mut link.channel(number)?.unsettled);
+    let mut unsettled = std::mem::take(&mut channel.unsettled);
     let (before, mut known) = (unsettled.len(), Ok(()));
     link.settle_later(settlement, |ids| known = unsettled.settle(tag, multiple, ids));
     let settled = before - unsettled.len();
     link.channel(number)?.unsettled = unsettled;
-    known.map_err(|unknown| Exception::new(Code::PreconditionFailed, format!("unknown delivery tag {}", unknown.0)))?;
+    known.map_err(unknown)?;
     link.settled(number, settled);
     link.deliver_held(number);
     Ok(())

@@ -15,6 +15,10 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: BasicCancel,
 ) -> Result<(), Stop> {
+    if link.channel(number)?.is_reply_tag(&method.consumer_tag) {
+        link.channel(number)?.replies = None;
+        link.session.close_replies(number);
+    }
     let consumer = link.channel(number)?.by_tag.get(&method.consumer_tag).copied();
     let answer = move |link: &mut Link<'_, S, T>, ()| {
         if !method.nowait {

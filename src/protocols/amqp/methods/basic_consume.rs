@@ -9,13 +9,12 @@ use uuid::Uuid;
 use crate::{
     arguments,
     channel::{Consumer, Room},
-    codec::{BasicConsume, BasicConsumeOk},
+    codec::{BasicConsume, BasicConsumeOk, DIRECT_REPLY_TO},
     fault::{Code, Exception, Stop},
     link::Link,
+    replies,
 };
 
-/// The queue that stands for answers without a queue, which there is none of here.
-const DIRECT_REPLY_TO: &str = "amq.rabbitmq.reply-to";
 /// Consumers that a connection may have, over all of its channels: each takes memory here and at its queue's leader.
 const MOST_CONSUMERS: usize = 10_000;
 /// Bytes that each takes without its filter, about.
@@ -26,9 +25,13 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: BasicConsume,
 ) -> Result<(), Stop> {
+    let tag = if method.consumer_tag.is_empty() { made_tag() } else { method.consumer_tag.clone() };
+    let channel = link.channel(number)?;
+    if channel.by_tag.contains_key(&tag) || channel.is_reply_tag(&tag) {
+        return Err(Exception::new(Code::NotAllowed, format!("attempt to reuse consumer tag '{tag}'")).into());
+    }
     if method.queue == DIRECT_REPLY_TO {
-        let sentence = "direct reply-to is not supported; declare an exclusive queue for the answers";
-        return Err(Exception::not_implemented(sentence).into());
+        return replies::consume(link, number, tag, &method).await;
     }
     // With those whose subscriptions are under way.
     let consumers: usize =
@@ -44,11 +47,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::new(Code::ResourceError, sentence).into());
     }
     let queue = link.queue(number, method.queue)?;
-    let tag = if method.consumer_tag.is_empty() { made_tag() } else { method.consumer_tag };
     let channel = link.channel(number)?;
-    if channel.by_tag.contains_key(&tag) {
-        return Err(Exception::new(Code::NotAllowed, format!("attempt to reuse consumer tag '{tag}'")).into());
-    }
     let subscription = Subscription {
         queue: queue.clone(),
         channel: number,
@@ -83,6 +82,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 is_cancelled,
                 is_giving_back: false,
                 prefetch,
+                timeout: asked.timeout,
                 room: Arc::clone(room),
             };
             channel.consumers.insert(consumer, known);

@@ -7,6 +7,7 @@ use crate::{
     codec::{BasicGet, BasicGetEmpty, BasicGetOk},
     fault::{Exception, Stop},
     link::Link,
+    unsettled::Sent,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -40,10 +41,10 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Ok(());
     }
     link.keep(number, usize::from(!no_ack));
-    let channel = link.channel(number)?;
-    let delivery_tag = channel.next_delivery_tag();
+    let delivery_tag = link.channel(number)?.next_delivery_tag();
     if !no_ack {
-        channel.unsettled.push(delivery_tag, delivery.id, None);
+        let (position, since) = (link.wire.position(), link.timeouts.start());
+        link.channel(number)?.unsettled.push(Sent { delivery_tag, id: delivery.id, consumer: None, position, since });
     }
     let answer = BasicGetOk {
         delivery_tag,
@@ -53,7 +54,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         message_count: u32::try_from(gotten.remaining).unwrap_or(u32::MAX),
     };
     link.send(number, answer);
-    link.put_content(number, &delivery.message);
+    link.put_content(number, &delivery.message, None);
     link.keep_until_written(delivery.memory);
     if no_ack {
         link.settle_later(Settlement::Accept, |ids| ids.push(delivery.id));

@@ -26,8 +26,7 @@ pub(crate) fn begin<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     publish: BasicPublish,
 ) -> Result<(), Exception> {
     if publish.immediate {
-        let sentence = "immediate=true is not supported; publish without it";
-        return Err(Exception::not_implemented(sentence));
+        return Err(Exception::not_implemented("immediate=true"));
     }
     link.channel(number)?.incoming = Some(Incoming { publish, content: None });
     Ok(())
@@ -166,8 +165,18 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let (properties, body) = if link.has_waiting() { (kept(&properties), kept(&body)) } else { (properties, body) };
     let uncounted = ((properties.len() + body.len()) as u64).saturating_sub(gathered);
     let mandatory = publish.mandatory;
-    let converted = convert::message(publish, properties, body, &link.peer.user);
+    let (replies, transaction) = match link.channels.get(number) {
+        Some(channel) => (channel.replies.as_deref(), channel.transaction.as_deref_mut()),
+        None => (None, None),
+    };
+    let reply_address = replies.map(|replies| &replies.address);
+    let converted = convert::message(publish, properties, body, &link.peer.user, reply_address);
     let (message, partition) = converted.inspect_err(|_| link.incoming.give_back(gathered))?;
+    if let Some(transaction) = transaction {
+        link.incoming.give_back(gathered);
+        link.session.may_publish(&message.exchange).map_err(Exception::from)?;
+        return Ok(transaction.publish(message, partition, mandatory, &link.peer.memory_of_transactions)?);
+    }
     let before = link.channels.published_before(number);
     let own = link.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());
     let tag = own.map(|own| Tag { channel: number, sequence: before + own });
@@ -202,16 +211,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 // A return names no publish, and lapin takes it for that of the next confirm. So its own follows at once, and
                 // stands for no other: what is decided already is told before.
                 link.tell_confirms();
-                let returned = BasicReturn {
-                    reply_code: Code::NoRoute.number(),
-                    reply_text: Code::NoRoute.name().into(),
-                    exchange: message.exchange.as_text().clone(),
-                    routing_key: message.routing_key.as_text().clone(),
-                };
-                link.send(number, returned);
-                // The client may not read it.
-                link.put_content(number, &Message { body: kept(&message.body), ..message });
-                link.settings.counts.was_returned();
+                return_unroutable(link, number, message);
             }
             Confirmation::Stored
         }
@@ -227,4 +227,22 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         }
     }
     Ok(())
+}
+
+/// Sends a mandatory message that went to no queue back to its publisher.
+pub(crate) fn return_unroutable<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'_, S, T>,
+    number: u16,
+    message: Message,
+) {
+    let returned = BasicReturn {
+        reply_code: Code::NoRoute.number(),
+        reply_text: Code::NoRoute.name().into(),
+        exchange: message.exchange.as_text().clone(),
+        routing_key: message.routing_key.as_text().clone(),
+    };
+    link.send(number, returned);
+    // The client may not read it.
+    link.put_content(number, &Message { body: kept(&message.body), ..message }, None);
+    link.settings.counts.was_returned();
 }

@@ -15,9 +15,10 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let sentence = "recover with requeue=false is not supported; use requeue=true";
         return Err(Exception::not_implemented(sentence));
     }
-    let mut unsettled = std::mem::take(&mut link.channel(number)?.unsettled);
-    let settled = unsettled.len();
-    link.settle_later(Settlement::Requeue, |ids| ids.extend(unsettled.drain().map(|(id, _)| id)));
+    let mut back = Vec::new();
+    link.channel(number)?.unsettled.take_all(|sent| back.push(sent.id));
+    let settled = back.len();
+    link.settle_later(Settlement::Requeue, |ids| ids.extend(back));
     link.settle_now();
     if answer {
         link.send(number, BasicRecoverOk {});

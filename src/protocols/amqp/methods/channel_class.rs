@@ -1,6 +1,6 @@
 //! The class `channel`: section 1.5.
 
-use ferrymq_core::{Session, Settlement, Work};
+use ferrymq_core::{Session, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
@@ -31,6 +31,7 @@ pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let sentence = "no memory for more channels on this broker; close some, or give the brokers more memory";
         return Err(Exception::new(Code::NotAllowed, sentence));
     }
+    link.session.open_channel().map_err(|refusal| Exception::new(Code::NotAllowed, refusal.to_string()))?;
     let _counted = Some(OpenChannel::new(&link.settings.counts));
     // Where this has waited behind a request, a close that came meanwhile has not found the channel to mark.
     let is_abandoned = link.ended.is_some() || link.wire.is_broken() || link.channels.has_close_behind(number);
@@ -91,7 +92,6 @@ pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let channels = link.channels.take_open();
     let decided = let_go(link, channels);
-    link.settle_later(Settlement::Requeue, |ids| ids.sort_unstable());
     link.ask(0, decided, |_, ()| Ok(())).await
 }
 
@@ -103,6 +103,9 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     channel: Box<Channel>,
     answer: bool,
 ) -> Result<(), Stop> {
+    if channel.replies.is_some() {
+        link.session.close_replies(number);
+    }
     let decided = let_go(link, vec![channel]);
     let released = move |link: &mut Link<'_, S, T>, ()| {
         if answer {
@@ -113,15 +116,16 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link.ask(number, decided, released).await
 }
 
-/// Cancels the consumers of channels. What these hold goes back with the next request, so that it does not come to them again.
+/// Cancels the consumers of channels. What these hold goes back after that, so that it does not come to them again.
 /// Returns what waits until it is decided which queues go with them.
 #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
 fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     link: &mut Link<'a, S, T>,
-    channels: Vec<Box<Channel>>,
+    mut channels: Vec<Box<Channel>>,
 ) -> impl Future<Output = ()> + Send + use<'a, S, T> {
     let (session, mut cancels) = (link.session, Vec::new());
-    for mut channel in channels {
+    for channel in &mut channels {
+        session.close_channel();
         if let Some(content) = channel.incoming.take().and_then(|incoming| incoming.content) {
             link.incoming.give_back(content.gathered());
         }
@@ -131,11 +135,8 @@ fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             // Its room is the memory of what waits here.
             cancels.push((session.cancel(id), consumer.room));
         }
-        link.settle_later(Settlement::Requeue, |ids| {
-            ids.extend(channel.unsettled.drain().map(|(id, _)| id));
-            ids.extend(channel.held.iter().map(|(_, delivery)| delivery.id));
-        });
     }
+    link.requeue(&channels, link.is_leaving());
     async move {
         for (cancel, _room) in cancels {
             cancel.await;

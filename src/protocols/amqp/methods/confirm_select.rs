@@ -15,7 +15,11 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: &ConfirmSelect,
 ) -> Result<(), Exception> {
-    link.channel(number)?.confirms.get_or_insert_with(Confirms::new);
+    let channel = link.channel(number)?;
+    if channel.transaction.is_some() {
+        return Err(Exception::precondition("cannot switch from tx to confirm mode"));
+    }
+    channel.confirms.get_or_insert_with(Confirms::new);
     if !method.nowait {
         link.send(number, ConfirmSelectOk {});
     }

@@ -4,7 +4,7 @@ use ferrymq_core::Session;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    codec::Method,
+    codec::{ConnectionUpdateSecretOk, Method},
     fault::{Code, Exception, Stop},
     link::Link,
 };
@@ -20,8 +20,9 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             Err(Stop::ClosedByClient)
         }
         Method::ConnectionUpdateSecret(_) => {
-            let sentence = "secrets cannot be renewed on an open connection; connect anew";
-            Err(Exception::not_implemented(sentence).into())
+            // Only tokens expire. For a user with a password the secret changes nothing, as in RabbitMQ.
+            link.send(0, ConnectionUpdateSecretOk {});
+            Ok(())
         }
         other => {
             let sentence = format!("unexpected method '{}' on channel 0 of an open connection", other.name());

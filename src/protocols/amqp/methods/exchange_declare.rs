@@ -1,13 +1,13 @@
 //! `exchange.declare`: section 1.6.2.1.
 
-use ferrymq_core::{ExchangeDeclaration, ExchangeKind, Refusal, Session};
+use ferrymq_core::{ExchangeDeclaration, Kind, Refusal, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    arguments,
+    arguments::{self, Arguments},
     codec::{ExchangeDeclare, ExchangeDeclareOk},
     convert,
-    fault::{Code, Exception, Stop},
+    fault::{Exception, Stop},
     link::Link,
 };
 
@@ -28,29 +28,18 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if method.passive {
         link.ask(number, async move { session.check_exchange(&name).await }, answer).await
     } else {
-        let kind = kind(&method.kind)?;
-        arguments::of_exchange(&method.arguments)?;
+        let virtual_host = &link.peer.virtual_host;
+        let given = Arguments { table: &method.arguments, kind: Kind::Exchange, name: name.as_str(), virtual_host };
+        let asked = arguments::of_exchange(&method.kind, &given)?;
         let declaration = ExchangeDeclaration {
             name,
-            kind,
+            kind: asked.kind,
             durable: method.durable,
             auto_delete: method.auto_delete,
             internal: method.internal,
-            alternate: None,
-            delayed: false,
+            alternate: asked.alternate,
+            delayed: asked.delayed,
         };
         link.ask(number, session.declare_exchange(declaration), answer).await
     }
-}
-
-/// The types that are there; those that RabbitMQ has and we have not are refused in other words than a misspelt one.
-fn kind(name: &str) -> Result<ExchangeKind, Exception> {
-    name.parse().map_err(|unknown: ferrymq_core::UnknownExchangeKind| {
-        if name == "headers" || name.starts_with("x-") {
-            let sentence = format!("exchanges of the type '{name}' are not supported; use direct, fanout or topic");
-            Exception::not_implemented(sentence)
-        } else {
-            Exception::new(Code::PreconditionFailed, unknown.to_string())
-        }
-    })
 }

@@ -19,12 +19,14 @@ pub(crate) mod basic_recover;
 pub(crate) mod channel_class;
 pub(crate) mod confirm_select;
 pub(crate) mod connection_class;
+pub(crate) mod exchange_bind;
 pub(crate) mod exchange_declare;
 pub(crate) mod exchange_delete;
 pub(crate) mod queue_bind;
 pub(crate) mod queue_declare;
 pub(crate) mod queue_delete;
 pub(crate) mod queue_purge;
+pub(crate) mod tx_class;
 
 impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
     /// As [`Link::ask`], for a request that takes something away; `what` names it in the log. It is given up where the client

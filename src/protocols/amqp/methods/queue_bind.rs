@@ -4,7 +4,8 @@ use ferrymq_core::{BindingDeclaration, ByteString, Refusal, RoutingKey, Session}
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    codec::{QueueBind, QueueBindOk, QueueUnbind, QueueUnbindOk},
+    arguments::headers,
+    codec::{QueueBind, QueueBindOk, QueueUnbind, QueueUnbindOk, Table},
     convert,
     fault::{Exception, Stop},
     link::Link,
@@ -15,7 +16,7 @@ pub(crate) async fn bind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: QueueBind,
 ) -> Result<(), Stop> {
-    let binding = binding(link, number, method.queue, method.exchange, method.routing_key)?;
+    let binding = binding(link, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
     let bound = move |link: &mut Link<'_, S, T>, bound: Result<(), Refusal>| {
         bound.map_err(Exception::from)?;
         if !method.nowait {
@@ -31,7 +32,7 @@ pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     number: u16,
     method: QueueUnbind,
 ) -> Result<(), Stop> {
-    let binding = binding(link, number, method.queue, method.exchange, method.routing_key)?;
+    let binding = binding(link, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
     let what = format!("unbinding of queue '{}'", binding.queue);
     let unbound = move |link: &mut Link<'_, S, T>, unbound: Result<(), Refusal>| {
         unbound.map_err(Exception::from)?;
@@ -47,6 +48,7 @@ fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     queue: ByteString,
     exchange: ByteString,
     routing_key: ByteString,
+    arguments: &Table,
 ) -> Result<BindingDeclaration, Exception> {
     let last = queue.is_empty();
     let queue = link.queue(number, queue)?;
@@ -56,6 +58,6 @@ fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         source: convert::named_exchange(exchange)?,
         queue,
         routing_key: RoutingKey::new(routing_key)?,
-        arguments: <_>::default(),
+        arguments: headers::of_table(arguments),
     })
 }

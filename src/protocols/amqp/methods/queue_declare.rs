@@ -1,11 +1,11 @@
 //! `queue.declare`: section 1.7.2.1.
 
-use ferrymq_core::{QueueDeclaration, QueueState, Refusal, Session};
+use ferrymq_core::{Kind, QueueDeclaration, QueueState, Refusal, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    arguments,
-    codec::{QueueDeclare, QueueDeclareOk},
+    arguments::{self, Arguments},
+    codec::{DIRECT_REPLY_TO, QueueDeclare, QueueDeclareOk},
     convert,
     fault::{Exception, Stop},
     link::Link,
@@ -28,10 +28,18 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         Ok(())
     };
     let session = link.session;
-    if method.passive {
+    let reply_suffix = name.as_str().strip_prefix(DIRECT_REPLY_TO);
+    if reply_suffix == Some("") {
+        // Spring AMQP declares the pseudo-queue to learn whether there are direct replies.
+        return declared(link, Ok(QueueState { name, messages: 0, consumers: 1 }));
+    }
+    // A server declares a reply address to learn whether its client is still there.
+    if method.passive || reply_suffix.is_some_and(|suffix| suffix.starts_with('.')) {
         link.ask(number, async move { session.check_queue(&name).await }, declared).await
     } else {
-        let arguments = arguments::of_queue(&method.arguments)?;
+        let virtual_host = &link.peer.virtual_host;
+        let given = Arguments { table: &method.arguments, kind: Kind::Queue, name: name.as_str(), virtual_host };
+        let arguments = arguments::of_queue(&given)?;
         let declaration = QueueDeclaration {
             name,
             durable: method.durable,
@@ -39,7 +47,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             auto_delete: method.auto_delete,
             mirrors: arguments.mirrors,
             log: arguments.log,
-            attributes: <_>::default(),
+            attributes: arguments.attributes,
         };
         link.ask(number, session.declare_queue(declaration), declared).await
     }

@@ -207,6 +207,13 @@ impl Client {
         }
     }
 
+    /// Reads that the channel was closed with 406, and returns the sentence.
+    pub(crate) async fn precondition_failed(&mut self, channel: u16) -> String {
+        let (code, text) = self.channel_closed(channel).await;
+        assert_eq!(code, 406, "{text}");
+        text.strip_prefix("PRECONDITION_FAILED - ").unwrap().to_owned()
+    }
+
     /// Reads that the connection was closed, agrees, and sees the socket closed.
     pub(crate) async fn connection_closed(mut self) -> (u16, String) {
         let closed = match self.method(0).await {
@@ -248,4 +255,14 @@ pub(crate) fn start_ok(user: &str, password: &str) -> ConnectionStartOk {
 
 pub(crate) fn closed(code: u16, text: &str) -> (u16, String) {
     (code, text.to_owned())
+}
+
+/// A publish to a queue by the default exchange.
+pub(crate) fn to_queue(queue: &str) -> BasicPublish {
+    BasicPublish { routing_key: queue.into(), ..Default::default() }
+}
+
+/// Properties with these headers, and nothing else.
+pub(crate) fn with_headers(headers: &[(&str, codec::Value)]) -> Bytes {
+    codec::with_headers(&Bytes::new(), &[], headers).unwrap().freeze()
 }

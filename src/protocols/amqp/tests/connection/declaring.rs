@@ -9,8 +9,8 @@ use ferrymq_amqp::{
     Settings,
     codec::{
         BasicConsume, BasicPublish, ChannelClose, ChannelFlow, ChannelOpen, ConnectionClose, ExchangeBind,
-        ExchangeDeclare, ExchangeDelete, Method, QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk,
-        QueuePurge, QueuePurgeOk, QueueUnbind, Table, TxSelect,
+        ExchangeDeclare, ExchangeDelete, ExchangeUnbind, Method, QueueBind, QueueDeclare, QueueDeclareOk, QueueDelete,
+        QueueDeleteOk, QueuePurge, QueuePurgeOk, QueueUnbind, Table,
     },
 };
 use ferrymq_testkit::FakeBroker;
@@ -115,6 +115,38 @@ async fn a_binding_routes_until_it_is_removed() {
 }
 
 #[tokio::test]
+async fn a_binding_between_exchanges_routes_until_it_is_removed() {
+    let broker = FakeBroker::new();
+    let mut client = Client::with_channel(&broker).await;
+    client.declare(1, "q").await;
+    client.ask(1, QueueBind { exchange: "amq.fanout".into(), ..Default::default() }).await;
+    let bind = ExchangeBind { source: "amq.direct".into(), destination: "amq.fanout".into(), ..Default::default() };
+    assert!(matches!(client.ask(1, bind.clone()).await, Method::ExchangeBindOk(_)));
+    let publish = BasicPublish { exchange: "amq.direct".into(), ..Default::default() };
+    client.publish_as(1, publish.clone(), &[], b"routed").await;
+    let unbind = ExchangeUnbind { source: bind.source, destination: bind.destination, ..Default::default() };
+    assert!(matches!(client.ask(1, unbind).await, Method::ExchangeUnbindOk(_)));
+    client.publish_as(1, publish, &[], b"dropped").await;
+    client.send(1, ExchangeBind { source: "amq.direct".into(), ..Default::default() }).await;
+    assert_eq!(client.channel_closed(1).await.0, 403);
+    assert_eq!(broker.depth("q"), Some((1, 0)));
+}
+
+#[tokio::test]
+async fn only_open_channels_count_against_the_limit_of_a_user() {
+    let broker = FakeBroker::new();
+    broker.limit_channels(1);
+    let mut client = Client::with_channel(&broker).await;
+    client.ask(1, ChannelClose::default()).await;
+    client.open(2).await;
+    client.send(2, QueuePurge::default()).await;
+    client.channel_closed(2).await;
+    client.open(3).await;
+    client.send(4, ChannelOpen::default()).await;
+    assert_eq!(client.connection_closed().await, closed(530, "NOT_ALLOWED - channel limit (1) is reached"));
+}
+
+#[tokio::test]
 async fn nowait_is_not_answered() {
     let mut client = Client::with_channel(&FakeBroker::new()).await;
     client.send(1, QueueDeclare { nowait: true, ..queue("q") }).await;
@@ -178,7 +210,8 @@ async fn refusals_are_said_as_rabbitmq_says_them() {
         (
             QueueDeclare { arguments: Table::default().with("x-queue-type", "lifo"), ..queue("typed") }.into(),
             406,
-            "PRECONDITION_FAILED - invalid arg 'x-queue-type': unknown queue type 'lifo'",
+            "PRECONDITION_FAILED - invalid arg 'x-queue-type' for queue 'typed' in vhost '/': \"unsupported queue \
+             type 'lifo'\"",
         ),
         (
             BasicConsume { queue: "none".into(), ..Default::default() }.into(),
@@ -197,26 +230,15 @@ async fn refusals_are_said_as_rabbitmq_says_them() {
 #[tokio::test]
 async fn what_is_not_there_is_refused_with_a_sentence() {
     let refused: Vec<(Method, &str)> = vec![
-        (
-            TxSelect {}.into(),
-            "NOT_IMPLEMENTED - transactions are not supported; use publisher confirms (confirm.select)",
-        ),
-        (
-            ExchangeBind::default().into(),
-            "NOT_IMPLEMENTED - bindings between exchanges are not supported; bind the queue to each exchange",
-        ),
         (ChannelFlow { active: false }.into(), "NOT_IMPLEMENTED - active=false"),
         (
-            exchange("x", "headers").into(),
-            "NOT_IMPLEMENTED - exchanges of the type 'headers' are not supported; use direct, fanout or topic",
+            exchange("x", "x-random").into(),
+            "NOT_IMPLEMENTED - exchanges of the type 'x-random' are not supported; use direct, fanout, topic, headers \
+             or x-delayed-message",
         ),
         (
-            QueueDeclare { arguments: Table::default().with("x-dead-letter-exchange", ""), ..queue("q") }.into(),
-            "NOT_IMPLEMENTED - the argument 'x-dead-letter-exchange' of a queue is not supported; declare it without",
-        ),
-        (
-            BasicConsume { queue: "amq.rabbitmq.reply-to".into(), no_ack: true, ..Default::default() }.into(),
-            "NOT_IMPLEMENTED - direct reply-to is not supported; declare an exclusive queue for the answers",
+            QueueDeclare { arguments: Table::default().with("x-message-deduplication", true), ..queue("q") }.into(),
+            "NOT_IMPLEMENTED - the argument 'x-message-deduplication' is not supported; declare the queue without",
         ),
     ];
     for (method, text) in refused {

@@ -87,7 +87,8 @@ async fn the_broker_says_what_it_can_do() {
     assert_eq!(start.mechanisms, "PLAIN AMQPLAIN");
     let Some(Value::Table(capabilities)) = start.server_properties.get("capabilities") else { panic!("none") };
     assert_eq!(capabilities.get("publisher_confirms"), Some(&Value::Boolean(true)));
-    assert_eq!(capabilities.get("exchange_exchange_bindings"), Some(&Value::Boolean(false)));
+    assert_eq!(capabilities.get("exchange_exchange_bindings"), Some(&Value::Boolean(true)));
+    assert_eq!(capabilities.get("direct_reply_to"), Some(&Value::Boolean(true)));
 }
 
 /// Kombu, and so Celery, takes `global` of `basic.qos` for what it is in RabbitMQ only where the product is that, of version
@@ -379,8 +380,8 @@ async fn who_is_blocked_by_an_alarm_is_unblocked_before_its_connection_is_closed
 }
 
 #[tokio::test]
-async fn a_secret_is_not_renewed() {
+async fn a_new_secret_is_acknowledged_and_the_connection_goes_on() {
     let mut client = Client::with_channel(&FakeBroker::new()).await;
-    client.send(0, ConnectionUpdateSecret::default()).await;
-    assert_eq!(client.connection_closed().await.0, 540);
+    assert!(matches!(client.ask(0, ConnectionUpdateSecret::default()).await, Method::ConnectionUpdateSecretOk(_)));
+    client.sync(1).await;
 }

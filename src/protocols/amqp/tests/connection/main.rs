@@ -2,10 +2,13 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test may")]
 
+mod annotations;
+mod arguments;
 mod client;
 mod confirming;
 mod consuming;
 mod declaring;
+mod failures;
 mod gone;
 mod handshake;
 mod hostile;
@@ -14,4 +17,7 @@ mod library;
 mod memory;
 mod publishing;
 mod reading;
+mod replies;
+mod timeouts;
+mod transactions;
 mod waiting;

@@ -127,15 +127,10 @@ async fn what_is_wrong_about_a_publish_is_said() {
 }
 
 #[tokio::test]
-async fn what_a_publish_asks_for_and_is_not_there_is_refused() {
-    let expiring = b"\x01\x00\x0260";
-    let copied = b"\x20\x00\x00\x00\x00\x08\x02CCA\x00\x00\x00\x00";
-    for (immediate, properties) in [(true, &b""[..]), (false, expiring), (false, copied)] {
-        let mut client = Client::with_channel(&FakeBroker::new()).await;
-        let publish = BasicPublish { immediate, ..Default::default() };
-        client.publish_as(1, publish, properties, b"").await;
-        assert_eq!(client.connection_closed().await.0, 540);
-    }
+async fn immediate_is_refused() {
+    let mut client = Client::with_channel(&FakeBroker::new()).await;
+    client.publish_as(1, BasicPublish { immediate: true, ..Default::default() }, &[], b"").await;
+    assert_eq!(client.connection_closed().await, closed(540, "NOT_IMPLEMENTED - immediate=true"));
 }
 
 #[tokio::test]

@@ -1,0 +1,99 @@
+//! The class `tx`: section 1.9. The broker hears nothing of a transaction before its commit.
+
+use ferrymq_core::{Committed, Refusal, Session, Transaction};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::{
+    channel::Channel,
+    codec::{TxCommitOk, TxRollbackOk, TxSelectOk},
+    fault::{Code, Exception, Stop},
+    link::Link,
+    methods::basic_publish,
+    transaction::OpenTransaction,
+};
+
+/// A rollback sorts all unsettled deliveries of its channel. So many of these count as one more method in a row.
+const DELIVERIES_A_METHOD: usize = 256;
+
+/// `tx.select`
+pub(crate) fn select<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'_, S, T>,
+    number: u16,
+) -> Result<(), Exception> {
+    let channel = link.channel(number)?;
+    if channel.confirms.is_some() {
+        return Err(Exception::precondition("cannot switch from confirm to tx mode"));
+    }
+    channel.transaction.get_or_insert_default();
+    link.send(number, TxSelectOk {});
+    Ok(())
+}
+
+/// `tx.rollback`: what was acknowledged is unsettled again, and is not requeued.
+pub(crate) fn roll_back<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'_, S, T>,
+    number: u16,
+) -> Result<(), Exception> {
+    let channel = link.channel(number)?;
+    take(channel)?;
+    channel.unsettled.roll_back();
+    let work = u16::try_from(channel.unsettled.len() / DELIVERIES_A_METHOD).unwrap_or(u16::MAX);
+    link.methods_in_a_row += u32::from(work);
+    link.send(number, TxRollbackOk {});
+    Ok(())
+}
+
+/// `tx.commit`
+pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
+    link: &mut Link<'_, S, T>,
+    number: u16,
+) -> Result<(), Stop> {
+    let channel = link.channel(number)?;
+    let OpenTransaction { publishes, mandatory, memory, .. } = take(channel)?;
+    let mut settlements = channel.unsettled.begin_commit();
+    // These change nothing in their logs, and only give credit to their readers.
+    for (id, settlement) in settlements.extract_if(.., |(id, _)| id.reader.is_some()) {
+        link.settle_later(settlement, |ids| ids.push(id));
+    }
+    let has_publishes = !publishes.is_empty();
+    let answer = move |link: &mut Link<'_, S, T>, committed: Result<Committed, Refusal>| {
+        let channel = link.channel(number)?;
+        channel.publishing = false;
+        let settled = channel.unsettled.end_commit();
+        let Committed { unroutable } = committed.map_err(not_committed)?;
+        for (_, message) in mandatory.into_iter().filter(|(position, _)| unroutable.binary_search(position).is_ok()) {
+            basic_publish::return_unroutable(link, number, message);
+        }
+        drop(memory);
+        link.send(number, TxCommitOk {});
+        link.settled(number, settled);
+        link.deliver_held(number);
+        Ok(())
+    };
+    if !has_publishes && settlements.is_empty() {
+        return answer(link, Ok(Committed::default()));
+    }
+    link.ask(number, link.session.commit(Transaction { publishes, settlements }), answer).await?;
+    if has_publishes && link.channels.is_busy(number) {
+        link.channel(number)?.publishing = true;
+        link.tell_alarm();
+    }
+    Ok(())
+}
+
+/// Returns the open transaction, and begins the next.
+fn take(channel: &mut Channel) -> Result<OpenTransaction, Exception> {
+    let open = channel.transaction.as_deref_mut();
+    open.map(std::mem::take).ok_or_else(|| Exception::precondition("channel is not transactional"))
+}
+
+/// Clients take a closed channel for a rollback, so an unknown outcome closes the connection.
+fn not_committed(refusal: Refusal) -> Exception {
+    match refusal {
+        Refusal::Unavailable { reason } => {
+            let sentence = format!("the outcome of the transaction is unknown (all of it or nothing): {reason}");
+            Exception::new(Code::InternalError, sentence)
+        }
+        refusal => refusal.into(),
+    }
+}

@@ -1,0 +1,49 @@
+//! What becomes of unsettled deliveries when their channel or their connection ends.
+
+use ferrymq_core::{Session, Settlement, Share};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::{
+    channel::Channel,
+    fault::{Code, Stop},
+    link::Link,
+    unread::LITTLE,
+    wire::Wire,
+};
+
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+    /// Requeues what closed channels had, in the order of each queue: another consumer may wait for it.
+    ///
+    /// A delivery counts against the delivery limit only if the socket has taken some of it, and not where the broker has
+    /// forced the end: restarts of brokers must not use up that limit.
+    pub(crate) fn requeue(&mut self, channels: &[Box<Channel>], is_forced: bool) {
+        let failed_before = if is_forced { 0 } else { self.wire.sent() };
+        let mut back = Vec::new();
+        for channel in channels {
+            back.extend(channel.unsettled.iter().map(|sent| (sent.id, sent.position < failed_before)));
+            back.extend(channel.held.iter().map(|(_, delivery)| (delivery.id, false)));
+        }
+        // Nothing goes back into a log.
+        back.retain(|(id, _)| id.reader.is_none());
+        back.sort_unstable();
+        for (id, has_failed) in back {
+            self.settle_later(if has_failed { Settlement::Fail } else { Settlement::Requeue }, |ids| ids.push(id));
+        }
+    }
+
+    /// Ends the use of the session, and requeues what the client did not settle. Deliveries in flight go back when the session
+    /// is dropped. Returns the socket, with the memory of what is still to be written, where there is any.
+    pub(crate) fn release(mut self, stop: &Stop) -> (Wire<T>, Option<Share>) {
+        let channels = self.channels.take_open();
+        if channels.iter().any(|channel| channel.kept() > 0) {
+            // They would get again what goes back.
+            channels.iter().flat_map(|channel| channel.consumers.keys()).for_each(|id| self.session.pause(*id));
+        }
+        let is_forced = matches!(stop, Stop::Exception(exception) if exception.code == Code::ConnectionForced);
+        self.requeue(&channels, is_forced || self.is_leaving());
+        self.settle_now();
+        let (waits, mut memory) = (self.wire.output.len().saturating_sub(LITTLE) as u64, self.unread.memory);
+        let has_memory = waits <= memory.taken() || memory.try_take(waits - memory.taken());
+        (self.wire, has_memory.then_some(memory))
+    }
+}

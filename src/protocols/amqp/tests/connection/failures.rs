@@ -1,0 +1,64 @@
+//! Which deliveries count against the delivery limit.
+
+use ferrymq_amqp::{
+    Settings,
+    codec::{BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method},
+};
+use ferrymq_testkit::FakeBroker;
+
+use crate::client::Client;
+
+/// Returns a client that has got the first of two messages of `q`, with a shared prefetch of one.
+pub(crate) async fn with_delivery(broker: &FakeBroker) -> Client {
+    let mut client = Client::with_channel(broker).await;
+    client.declare(1, "q").await;
+    client.publish(1, "q", b"1").await;
+    client.publish(1, "q", b"2").await;
+    client.ask(1, BasicQos { prefetch_count: 1, global: true, ..Default::default() }).await;
+    client.consume(1, "q", "c").await;
+    client.delivered(1).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reject_and_a_close_count_and_a_nack_and_a_recover_do_not() {
+    let cases: [(u16, Method, &[u64]); 5] = [
+        (1, BasicReject { delivery_tag: 1, requeue: true }.into(), &[0]),
+        (1, ChannelClose::default().into(), &[0]),
+        (0, ConnectionClose::default().into(), &[0]),
+        (1, BasicNack { delivery_tag: 1, multiple: false, requeue: true }.into(), &[]),
+        (1, BasicRecover { requeue: true }.into(), &[]),
+    ];
+    for (channel, method, failures) in cases {
+        let broker = FakeBroker::new();
+        let mut client = with_delivery(&broker).await;
+        // The message for this consumer waits for room, and is not sent.
+        client.consume(1, "q", "other").await;
+        client.ask(channel, method.clone()).await;
+        assert_eq!(broker.failures(), failures, "{method:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_what_was_written_fails_with_a_lost_connection() {
+    let broker = FakeBroker::new();
+    let mut client = Client::with_small_socket(&broker, Settings::default()).await;
+    client.declare(1, "q").await;
+    for _ in 0..3 {
+        client.publish(1, "q", &[0; 50_000]).await;
+    }
+    client.consume(1, "q", "c").await;
+    client.method(1).await;
+    drop(client.socket);
+    client.server.await.unwrap();
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![0], Some((3, 0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_the_broker_stops() {
+    let broker = FakeBroker::new();
+    let client = with_delivery(&broker).await;
+    client.shutdown.send_replace(true);
+    assert_eq!(client.connection_closed().await.0, 320);
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}

@@ -1,0 +1,131 @@
+//! Consumer timeouts: deliveries that stay unsettled for too long go back to their queues.
+//!
+//! A delivery costs no look at the time or at the catalogue. A connection that has unsettled deliveries checks them about once
+//! a second, and a delivery's time starts at the first check after it. So a timeout is never early, and up to two checks late.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::ready,
+    pin::Pin,
+    task::Context,
+    time::Duration,
+};
+
+use ferrymq_core::{ConsumerId, Session, Settlement};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::{Sleep, sleep},
+};
+
+use crate::{
+    fault::Exception,
+    link::{Link, Then},
+};
+
+/// The next check comes a second later for each so many deliveries that the last one looked at.
+const DELIVERIES_A_SECOND: usize = 2048;
+/// The most seconds that this adds.
+const LONGEST_PAUSE: usize = 59;
+
+/// The timer of a connection's checks.
+#[derive(Debug, Default)]
+pub(crate) struct Timeouts {
+    timer: Option<Pin<Box<Sleep>>>,
+    /// The time of the next check: the seconds that the timer will have run in all.
+    next_check: u32,
+}
+
+impl Timeouts {
+    /// Returns the time at which the timeout of a new delivery starts, and makes sure that it is checked.
+    pub(crate) fn start(&mut self) -> u32 {
+        if self.timer.is_none() {
+            self.check_in(1);
+        }
+        self.next_check
+    }
+
+    fn check_in(&mut self, seconds: u32) {
+        self.next_check = self.next_check.saturating_add(seconds);
+        self.timer = Some(Box::pin(sleep(Duration::from_secs(seconds.into()))));
+    }
+}
+
+impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
+    /// Enforces the timeouts when it is time. It must not be called while a frame is handled.
+    pub(crate) fn poll_timeouts(&mut self, cx: &mut Context<'_>) {
+        if self.timeouts.timer.take_if(|timer| timer.as_mut().poll(cx).is_ready()).is_none() {
+            return;
+        }
+        let now = self.timeouts.next_check;
+        let unsettled: usize = self.channels.open().map(|channel| channel.unsettled.len()).sum();
+        if unsettled == 0 {
+            return;
+        }
+        self.timeouts.check_in(1 + (unsettled / DELIVERIES_A_SECOND).min(LONGEST_PAUSE) as u32);
+        for number in self.channels.with_unsettled() {
+            // The acknowledgement may have been sent, and wait for the broker.
+            if !self.is_deaf() && !self.channels.is_busy(number) {
+                self.check_timeouts(number, now);
+            }
+        }
+        // The new timer has to be polled, and there may be something to write.
+        cx.waker().wake_by_ref();
+    }
+
+    fn check_timeouts(&mut self, number: u16, now: u32) {
+        let Some(channel) = self.channels.get(number) else { return };
+        // A transaction must not commit its publishes without the acknowledgements that belong to them.
+        let can_cancel = self.peer.consumer_cancel_notify && channel.transaction.is_none();
+        let (mut of_queues, mut late, mut closing) = (BTreeMap::new(), BTreeSet::new(), None);
+        // A reader of a log keeps nothing from others.
+        for sent in channel.unsettled.iter().filter(|sent| sent.since < now && sent.id.reader.is_none()) {
+            let consumer = sent.consumer.and_then(|id| channel.consumers.get(&id));
+            let of_queue = || *of_queues.entry(sent.id.queue).or_insert_with(|| self.session.consumer_timeout(sent.id));
+            let timeout = consumer.and_then(|consumer| consumer.timeout).or_else(of_queue);
+            if timeout.is_none_or(|timeout| Duration::from_secs((now - sent.since).into()) < timeout) {
+                continue;
+            }
+            if can_cancel && consumer.is_some() {
+                late.extend(sent.consumer);
+            } else {
+                closing = timeout;
+            }
+        }
+        if let Some(timeout) = closing {
+            self.close_timed_out(number, timeout);
+        } else if !late.is_empty() {
+            self.cancel_timed_out(number, &late);
+        }
+    }
+
+    /// Closes the channel, by way of a request that has failed.
+    fn close_timed_out(&mut self, number: u16, timeout: Duration) {
+        let ms = timeout.as_millis();
+        let sentence = format!("delivery acknowledgement on channel {number} timed out. Timeout value used: {ms} ms");
+        let failed: Then<'a, S, T> = Box::new(|_| Err(Exception::precondition(sentence).into()));
+        self.requests.push(number, Box::pin(ready(failed)), None);
+        self.channels.waits(number);
+    }
+
+    /// Cancels consumers, and requeues all that they have.
+    fn cancel_timed_out(&mut self, number: u16, late: &BTreeSet<ConsumerId>) {
+        let Some(channel) = self.channels.get(number) else { return };
+        let mut back = channel.unsettled.revoke(|consumer| late.contains(&consumer));
+        let revoked = back.len();
+        for consumer in late {
+            // The call detaches it, and nobody waits to hear whether its queue goes with it.
+            drop(self.session.cancel(*consumer));
+            // Now, or these would take the room that has just become free.
+            back.extend(channel.held.take_of(*consumer).iter().map(|delivery| delivery.id));
+            if let Some(consumer) = channel.consumers.get(consumer) {
+                let (user, queue) = (&self.peer.user, &consumer.queue);
+                tracing::info!(%user, %queue, "cancelling a consumer: it did not acknowledge within its timeout");
+            }
+        }
+        self.settle_later(Settlement::Requeue, |ids| ids.extend(back));
+        self.settled(number, revoked);
+        for consumer in late {
+            self.on_consumer_gone(number, *consumer);
+        }
+    }
+}
