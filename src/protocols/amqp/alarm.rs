@@ -5,7 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{ConnectionBlocked, ConnectionUnblocked},
-    link::Link,
+    connection::Connection,
 };
 
 /// What this connection knows of why publishers wait. Only one that publishes is told: some clients send nothing at all
@@ -21,7 +21,7 @@ pub(crate) struct Alarm {
     is_blocked: bool,
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Publishers wait, for a reason, or wait no more.
     pub(crate) fn on_alarm(&mut self, reason: Option<String>) {
         self.alarm.reason = reason;

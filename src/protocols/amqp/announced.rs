@@ -7,7 +7,7 @@
 use ferrymq_core::Session;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{fault::Stop, link::Link};
+use crate::{connection::Connection, fault::Stop};
 
 /// What the frame that is read has of the budget.
 #[derive(Debug, Default)]
@@ -19,14 +19,14 @@ pub(crate) enum Announced {
     PutOff,
     /// It has some.
     Paid {
-        /// So much of [`Link::incoming`].
+        /// So much of [`Connection::incoming`].
         bytes: u64,
         /// How much of it had come when it was looked last whether the client goes on.
         seen: Option<u64>,
     },
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Gives back what the last frame has left, and sees to it that there is memory for the one that has begun.
     pub(crate) async fn pay_for_frame(&mut self) -> Result<(), Stop> {
         if let Announced::Paid { bytes, .. } = self.announced {

@@ -189,7 +189,7 @@ impl Channel {
 
 /// What a channel number stands for just now.
 #[derive(Debug, Default)]
-pub(crate) enum Place {
+pub(crate) enum ChannelState {
     #[default]
     Free,
     Open(Box<Channel>),
@@ -219,14 +219,14 @@ impl Channels {
         self.count
     }
 
-    pub(crate) fn place(&self, number: u16) -> &Place {
-        self.slots.place(number)
+    pub(crate) fn state(&self, number: u16) -> &ChannelState {
+        self.slots.state(number)
     }
 
     pub(crate) fn get(&mut self, number: u16) -> Option<&mut Channel> {
-        match &mut self.slots.get_mut(number)?.place {
-            Place::Open(channel) => Some(channel),
-            Place::Free | Place::Closing => None,
+        match &mut self.slots.get_mut(number)?.state {
+            ChannelState::Open(channel) => Some(channel),
+            ChannelState::Free | ChannelState::Closing => None,
         }
     }
 
@@ -248,10 +248,10 @@ impl Channels {
     }
 
     /// Puts another thing at this number, and gives the channel that was there.
-    pub(crate) fn put(&mut self, number: u16, place: Place) -> Option<Box<Channel>> {
+    pub(crate) fn put(&mut self, number: u16, state: ChannelState) -> Option<Box<Channel>> {
         let slot = self.slots.make(number)?;
-        self.count += usize::from(matches!(place, Place::Open(_)));
-        let before = slot.put(place);
+        self.count += usize::from(matches!(state, ChannelState::Open(_)));
+        let before = slot.put(state);
         self.count -= usize::from(before.is_some());
         self.slots.tidy(number);
         before
@@ -278,8 +278,9 @@ impl Channels {
 
     /// Whether the client has something to settle on a channel where that would not wait behind a request.
     pub(crate) fn can_settle(&mut self) -> bool {
-        let has_unsettled = |place: &Place| matches!(place, Place::Open(channel) if channel.unsettled.len() > 0);
-        self.slots.all().any(|slot| !slot.busy && has_unsettled(&slot.place))
+        let has_unsettled =
+            |state: &ChannelState| matches!(state, ChannelState::Open(channel) if channel.unsettled.len() > 0);
+        self.slots.all().any(|slot| !slot.busy && has_unsettled(&slot.state))
     }
 
     /// Puts a frame behind the request that waits at its number, and gives it back where there is none.
@@ -287,7 +288,7 @@ impl Channels {
         let Some(slot) = self.slots.get_mut(frame.channel).filter(|slot| slot.busy) else {
             return Some(frame);
         };
-        if let Place::Open(channel) = &mut slot.place
+        if let ChannelState::Open(channel) = &mut slot.state
             && frame.kind == FrameKind::Method
         {
             channel.foresee(&frame.payload);
@@ -350,22 +351,22 @@ impl Channels {
     #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
     pub(crate) fn take_open(&mut self) -> Vec<Box<Channel>> {
         self.count = 0;
-        let open = self.slots.all().filter(|slot| matches!(slot.place, Place::Open(_)));
-        open.filter_map(|slot| slot.put(Place::Closing)).collect()
+        let open = self.slots.all().filter(|slot| matches!(slot.state, ChannelState::Open(_)));
+        open.filter_map(|slot| slot.put(ChannelState::Closing)).collect()
     }
 
     /// Returns the numbers of the channels that have unsettled deliveries.
     pub(crate) fn with_unsettled(&self) -> Vec<u16> {
         let has_some =
-            |number: &u16| matches!(self.place(*number), Place::Open(channel) if channel.unsettled.len() > 0);
+            |number: &u16| matches!(self.state(*number), ChannelState::Open(channel) if channel.unsettled.len() > 0);
         self.slots.numbers().filter(has_some).collect()
     }
 
     /// All open channels.
     pub(crate) fn open(&mut self) -> impl Iterator<Item = &mut Channel> {
-        self.slots.all().filter_map(|slot| match &mut slot.place {
-            Place::Open(channel) => Some(&mut **channel),
-            Place::Free | Place::Closing => None,
+        self.slots.all().filter_map(|slot| match &mut slot.state {
+            ChannelState::Open(channel) => Some(&mut **channel),
+            ChannelState::Free | ChannelState::Closing => None,
         })
     }
 }
@@ -378,7 +379,7 @@ mod tests {
     fn a_frame_that_waits_keeps_nothing_of_what_was_read_with_it() {
         let read = Bytes::from(vec![0; 256 * 1024]);
         let mut channels = Channels::default();
-        channels.put(1, Place::Open(Box::default()));
+        channels.put(1, ChannelState::Open(Box::default()));
         channels.waits(1);
         let frame = Frame { kind: FrameKind::Method, channel: 1, payload: read.slice(..10) };
         assert_eq!(channels.put_behind(frame), None);
@@ -388,7 +389,7 @@ mod tests {
     #[test]
     fn no_room_is_kept_for_frames_that_waited_once() {
         let mut channels = Channels::default();
-        channels.put(1, Place::Open(Box::default()));
+        channels.put(1, ChannelState::Open(Box::default()));
         channels.waits(1);
         for _ in 0..10_000 {
             channels.put_behind(Frame { kind: FrameKind::Method, channel: 1, payload: Bytes::new() });
@@ -402,15 +403,15 @@ mod tests {
     fn high_numbers_have_slots_only_while_they_are_open() {
         let mut channels = Channels::default();
         for number in 100..=2047 {
-            channels.put(number, Place::Open(Box::default()));
+            channels.put(number, ChannelState::Open(Box::default()));
             assert_eq!((channels.slots.all().count(), channels.open().count()), (1, 1));
-            channels.put(number, if number % 3 == 0 { Place::Closing } else { Place::Free });
+            channels.put(number, if number % 3 == 0 { ChannelState::Closing } else { ChannelState::Free });
         }
         assert_eq!(channels.slots.all().count(), 0);
         for number in 100..=2047 {
-            assert_eq!(matches!(channels.place(number), Place::Closing), number % 3 == 0);
-            channels.put(number, Place::Free);
-            assert!(matches!(channels.place(number), Place::Free));
+            assert_eq!(matches!(channels.state(number), ChannelState::Closing), number % 3 == 0);
+            channels.put(number, ChannelState::Free);
+            assert!(matches!(channels.state(number), ChannelState::Free));
         }
     }
 
@@ -418,16 +419,16 @@ mod tests {
     fn a_high_number_that_was_closed_keeps_what_waits_and_tells_its_publishes_from_later_ones() {
         let (mut channels, mut confirms) = (Channels::default(), Confirms::new());
         assert_eq!(confirms.next(), 1);
-        channels.put(2047, Place::Open(Box::new(Channel { confirms: Some(confirms), ..Channel::default() })));
-        channels.put(2047, Place::Closing);
+        channels.put(2047, ChannelState::Open(Box::new(Channel { confirms: Some(confirms), ..Channel::default() })));
+        channels.put(2047, ChannelState::Closing);
         channels.waits(2047);
         let frame = Frame { kind: FrameKind::Method, channel: 2047, payload: Bytes::new() };
         assert_eq!(channels.put_behind(frame.clone()), None);
         channels.goes_on(2047);
         assert_eq!((channels.next_behind(), channels.next_behind()), (Some(frame), None));
         assert_eq!(channels.slots.all().count(), 0);
-        assert!(matches!(channels.place(2047), Place::Closing));
-        channels.put(2047, Place::Open(Box::default()));
+        assert!(matches!(channels.state(2047), ChannelState::Closing));
+        channels.put(2047, ChannelState::Open(Box::default()));
         assert_eq!(channels.published_before(2047), 1);
     }
 }

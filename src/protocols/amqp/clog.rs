@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     channel::FRAME_OVERHEAD,
     codec::{self, FrameKind},
+    connection::Connection,
     fault::{Code, Exception},
-    link::Link,
     peer::Peer,
 };
 
@@ -32,7 +32,7 @@ const FREE: u64 = 8 * 1024;
 const STEP: u64 = 16 * 1024;
 /// What a connection counts as, beside what waits of it, once it is only there for the publishes of a client that has gone.
 const LEFT_BEHIND: u64 = 64 * 1024;
-/// Bytes of [`Link::incoming`] that a connection may have in any case, over all of its channels.
+/// Bytes of [`Connection::incoming`] that a connection may have in any case, over all of its channels.
 const LEAST_INCOMING: u64 = 64 * 1024 * 1024;
 /// The most that it may have, where the budget of memory has as much.
 const MOST_INCOMING: u64 = 256 * 1024 * 1024;
@@ -40,7 +40,7 @@ const MOST_INCOMING: u64 = 256 * 1024 * 1024;
 /// What waits of a connection, but for the frames, which their channels have.
 #[derive(Debug)]
 pub(crate) struct Clog {
-    /// Bytes of publishes that wait and that are not in [`Link::incoming`]: what came in one frame.
+    /// Bytes of publishes that wait and that are not in [`Connection::incoming`]: what came in one frame.
     pub(crate) publishing_bytes: u64,
     /// Bytes of publishes that wait and that are in it.
     pub(crate) whole_bytes: u64,
@@ -63,12 +63,12 @@ impl Clog {
         Self { publishing_bytes: 0, whole_bytes: 0, most_incoming, memory, reserve, is_short: false, must_go: false }
     }
 
-    /// Whether nothing more is taken, while so many bytes wait behind requests, and so many are in [`Link::incoming`].
+    /// Whether nothing more is taken, while so many bytes wait behind requests, and so many are in [`Connection::incoming`].
     pub(crate) fn is_full(&self, behind: usize, incoming: u64) -> bool {
         self.is_short || self.has_too_much(incoming) || behind > BEHIND_MARK || self.publishing_bytes > PUBLISHING_MARK
     }
 
-    /// Whether so many bytes in [`Link::incoming`] are held back. Only whole messages go without more being read.
+    /// Whether so many bytes in [`Connection::incoming`] are held back. Only whole messages go without more being read.
     fn has_too_much(&self, incoming: u64) -> bool {
         self.whole_bytes > 0 && incoming > self.most_incoming
     }
@@ -94,7 +94,7 @@ impl Clog {
     }
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Sees to it that there is memory for what waits, and for the next frame if that may wait too; gives whether that frame
     /// may be taken.
     pub(crate) fn admit_frame(&mut self) -> bool {

@@ -8,14 +8,14 @@ use crate::{
     annotations,
     channel::Consumer,
     codec::{BASIC_CLASS, BasicAck, BasicCancel, BasicNack, FrameKind, Writer, begin_frame, end_frame},
+    connection::Connection,
     convert,
     fault::{Exception, Stop},
-    link::Link,
     output::Output,
     unsettled::Sent,
 };
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Turns an event into frames.
     pub(crate) fn on_event(&mut self, event: Event) -> Result<(), Stop> {
         match event {

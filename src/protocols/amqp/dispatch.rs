@@ -8,10 +8,10 @@ use tokio::{
 };
 
 use crate::{
-    channel::{Incoming, Place},
+    channel::{ChannelState, Incoming},
     codec::{ContentHeader, DecodeError, Frame, FrameKind, Method},
+    connection::Connection,
     fault::{Code, Exception, Stop},
-    link::Link,
     methods::{
         basic_ack, basic_cancel, basic_consume, basic_get, basic_publish, basic_qos, basic_recover, channel_class,
         confirm_select, connection_class, exchange_bind, exchange_declare, exchange_delete, queue_bind, queue_declare,
@@ -24,12 +24,12 @@ pub(crate) const PUBLISH: (u16, u16) = (60, 40);
 /// runtime counts only reads and writes: it would let megabytes of these through at a time.
 const METHODS_IN_A_ROW: u32 = 128;
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Serves the client until the connection ends.
     pub(crate) async fn serve(&mut self) -> Stop {
         loop {
             let served = match self.serve_frames().await {
-                Ok(()) if self.is_leaving() => return self.leave().await,
+                Ok(()) if self.is_shutting_down() => return self.shut_down_gracefully().await,
                 Ok(()) => self.read_on().await,
                 failed => failed,
             };
@@ -127,24 +127,24 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     }
 
     async fn on_method(&mut self, number: u16, method: Method) -> Result<(), Stop> {
-        match (self.channels.place(number), &method) {
-            (Place::Open(channel), _) => expect_no_content(channel.incoming.as_ref())?,
-            (Place::Free, Method::ChannelOpen(_)) => return Ok(channel_class::open(self, number)?),
-            (Place::Closing, Method::ChannelCloseOk(_)) => {
-                self.channels.put(number, Place::Free);
+        match (self.channels.state(number), &method) {
+            (ChannelState::Open(channel), _) => expect_no_content(channel.incoming.as_ref())?,
+            (ChannelState::Free, Method::ChannelOpen(_)) => return Ok(channel_class::open(self, number)?),
+            (ChannelState::Closing, Method::ChannelCloseOk(_)) => {
+                self.channels.put(number, ChannelState::Free);
                 return Ok(());
             }
             // Both ends closed it at a time.
-            (Place::Closing, Method::ChannelClose(_)) => {
+            (ChannelState::Closing, Method::ChannelClose(_)) => {
                 self.send(number, crate::codec::ChannelCloseOk {});
                 return Ok(());
             }
             // Refused below, as by RabbitMQ. The definition has it passed over, but then its client would wait for ever.
-            (Place::Closing, Method::ChannelOpen(_)) => {}
-            (Place::Closing, _) => return Ok(()),
+            (ChannelState::Closing, Method::ChannelOpen(_)) => {}
+            (ChannelState::Closing, _) => return Ok(()),
             // The answer to a close that the client's own close had overtaken.
-            (Place::Free, Method::ChannelCloseOk(_)) => return Ok(()),
-            (Place::Free, _) => return Err(Exception::new(Code::ChannelError, "expected 'channel.open'").into()),
+            (ChannelState::Free, Method::ChannelCloseOk(_)) => return Ok(()),
+            (ChannelState::Free, _) => return Err(Exception::new(Code::ChannelError, "expected 'channel.open'").into()),
         }
         match method {
             Method::BasicPublish(publish) => Ok(basic_publish::begin(self, number, publish)?),
@@ -183,10 +183,10 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
     }
 
     async fn on_content(&mut self, kind: FrameKind, number: u16, frame: Frame) -> Result<(), Stop> {
-        match self.channels.place(number) {
-            Place::Open(_) => {}
-            Place::Closing => return Ok(()),
-            Place::Free => return Err(Exception::new(Code::ChannelError, "expected 'channel.open'").into()),
+        match self.channels.state(number) {
+            ChannelState::Open(_) => {}
+            ChannelState::Closing => return Ok(()),
+            ChannelState::Free => return Err(Exception::new(Code::ChannelError, "expected 'channel.open'").into()),
         }
         match kind {
             FrameKind::Header => match ContentHeader::decode(&frame.payload) {

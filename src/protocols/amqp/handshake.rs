@@ -23,8 +23,8 @@ use crate::{
     },
     credentials,
     fault::{Code, Exception, Stop},
-    leave,
     peer::Peer,
+    shutdown,
     wire::Wire,
 };
 
@@ -61,7 +61,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     let login = tokio::select! {
         biased;
         // A password may wait for its turn longer than a broker that stops waits for a client.
-        () = leave::begun(shutdown.clone()) => Err(leave::farewell()),
+        () = shutdown::begun(shutdown.clone()) => Err(shutdown::exception()),
         login = log_in(broker, address, &start_ok, &capabilities, settings) => login?,
     };
 
@@ -82,7 +82,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
     let (sender, events) = events();
     let session = tokio::select! {
         biased;
-        () = leave::begun(shutdown.clone()) => return Err(leave::farewell().at(OPEN).into()),
+        () = shutdown::begun(shutdown.clone()) => return Err(shutdown::exception().at(OPEN).into()),
         opened = broker.open(&identity, name, sender) => opened.map_err(|refusal| not_opened(refusal, &identity))?,
     };
     wire.output.method(0, ConnectionOpenOk::default());

@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     channel::Channel,
+    connection::Connection,
     fault::{Code, Exception},
-    link::Link,
 };
 
 /// Deliveries that any channel may have unsettled, whatever others have.
@@ -142,7 +142,7 @@ fn most_free(channels: usize) -> usize {
     (SHARED >> channels.next_power_of_two().ilog2()).clamp(1, SOME)
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// So many deliveries are about to be put to what a channel's client has to settle.
     pub(crate) fn keep(&mut self, number: u16, coming: usize) {
         let count = self.channels.count();

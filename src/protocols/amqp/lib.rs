@@ -8,12 +8,12 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `connection.rs` | [`serve`]: a connection from its socket to its end |
+//! | `serve.rs` | [`serve`]: a connection from its socket to its end |
 //! | `handshake.rs`, `credentials.rs` | from the first byte to the open virtual host |
-//! | `link.rs` | an open connection: its state, and how it waits for many things at a time |
-//! | `peer.rs`, `alarm.rs` | its client; `connection.blocked` |
+//! | `connection.rs` | an open connection: its state, and how it waits for many things at a time |
+//! | `peer.rs`, `heartbeat.rs`, `alarm.rs` | its client; heartbeats; `connection.blocked` |
 //! | `requests.rs` | its requests that wait, and their answers |
-//! | `leave.rs` | the broker stops, and lets its clients go |
+//! | `shutdown.rs` | graceful shutdown: clients finish first |
 //! | `dispatch.rs` | from a frame to the method that it is |
 //! | `methods/` | one file a method: parse, do, answer |
 //! | `deliver.rs` | events of the session, as frames |
@@ -41,7 +41,7 @@
 //! - One task serves a connection; no message costs a task, a channel or a copy of its body (a body in several frames is
 //!   joined once, and a small one is copied where it waits).
 //! - What a client does not read stays with the broker: a consumer gets no more before what it was sent is written.
-//! - While a request waits, other channels, events, confirms and heartbeats go on; see `link.rs`.
+//! - While a request waits, other channels, events, confirms and heartbeats go on; see `connection.rs`.
 //! - Nothing that a client sends makes it panic, or hold more memory than its limits say.
 //! - What is not there is refused with `NOT_IMPLEMENTED` and a sentence, never passed over.
 
@@ -63,10 +63,9 @@ mod deliver;
 mod dispatch;
 mod fault;
 mod handshake;
+mod heartbeat;
 mod held;
 mod keeping;
-mod leave;
-mod link;
 mod methods;
 mod output;
 mod pace;
@@ -76,7 +75,9 @@ mod peer;
 mod release;
 mod replies;
 mod requests;
+mod serve;
 mod settings;
+mod shutdown;
 mod slots;
 mod stalls;
 mod timeouts;
@@ -87,8 +88,8 @@ mod wire;
 
 pub use arguments::headers::read_headers;
 pub use complaints::Complaints;
-pub use connection::{serve, serve_watched};
 pub use convert::check_publish;
 pub use counts::Counts;
 pub use pace::Pace;
+pub use serve::{serve, serve_watched};
 pub use settings::Settings;

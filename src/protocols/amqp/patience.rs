@@ -13,8 +13,8 @@ use tokio::{
 };
 
 use crate::{
+    connection::Connection,
     fault::{Code, Exception, Stop},
-    link::Link,
     unread::LITTLE,
 };
 
@@ -46,7 +46,7 @@ pub(crate) fn unfinished() -> Exception {
     Exception::new(Code::ConnectionForced, sentence)
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Whether the client keeps anything that others may wait for.
     fn keeps_memory(&self) -> bool {
         self.wire.output.len() > LITTLE || self.incoming.taken() > 0 || self.patience.keeps_many

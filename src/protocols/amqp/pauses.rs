@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, Sleep, sleep},
 };
 
-use crate::{keeping::limit_consumers, link::Link, methods::basic_qos::count_limits};
+use crate::{connection::Connection, keeping::limit_consumers, methods::basic_qos::count_limits};
 
 /// Consumers that were resumed are not paused again for so long. So each queue has its turn, also one that has to read its
 /// message first, and a client that settles quickly costs leaders next to nothing.
@@ -27,7 +27,7 @@ pub(crate) struct Resumed {
     look: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Pauses the consumers of a channel that is full, and resumes those of one that is so no more.
     pub(crate) fn pause_or_resume(&mut self, number: u16) {
         let Some(channel) = self.channels.get(number) else { return };

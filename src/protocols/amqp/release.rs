@@ -5,13 +5,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     channel::Channel,
+    connection::Connection,
     fault::{Code, Stop},
-    link::Link,
     unread::LITTLE,
     wire::Wire,
 };
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Requeues what closed channels had, in the order of each queue: another consumer may wait for it.
     ///
     /// A delivery counts against the delivery limit only if the socket has taken some of it, and not where the broker has
@@ -40,7 +40,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
             channels.iter().flat_map(|channel| channel.consumers.keys()).for_each(|id| self.session.pause(*id));
         }
         let is_forced = matches!(stop, Stop::Exception(exception) if exception.code == Code::ConnectionForced);
-        self.requeue(&channels, is_forced || self.is_leaving());
+        self.requeue(&channels, is_forced || self.is_shutting_down());
         self.settle_now();
         let (waits, mut memory) = (self.wire.output.len().saturating_sub(LITTLE) as u64, self.unread.memory);
         let has_memory = waits <= memory.taken() || memory.try_take(waits - memory.taken());

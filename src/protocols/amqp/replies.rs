@@ -12,9 +12,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     annotations,
     codec::{self, BasicConsume, BasicConsumeOk},
+    connection::Connection,
     deliver::put_deliver,
     fault::{Exception, Stop},
-    link::Link,
     settings::FRAME_MAX,
     wire::kept,
 };
@@ -40,7 +40,7 @@ pub(crate) fn addressed(properties: &Bytes, address: Option<&RoutingKey>) -> Res
 
 /// `basic.consume` of the pseudo-queue.
 pub(crate) async fn consume<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     tag: ByteString,
     method: &BasicConsume,
@@ -48,22 +48,23 @@ pub(crate) async fn consume<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if !method.no_ack {
         return Err(Exception::precondition("reply consumer cannot acknowledge").into());
     }
-    if link.channel(number)?.replies.is_some() {
+    if connection.channel(number)?.replies.is_some() {
         return Err(Exception::precondition("reply consumer already set").into());
     }
     let nowait = method.nowait;
-    let opened = move |link: &mut Link<'_, S, T>, address: Result<RoutingKey, Refusal>| {
+    let opened = move |connection: &mut Connection<'_, S, T>, address: Result<RoutingKey, Refusal>| {
         let address = address.map_err(Exception::from)?;
-        link.channel(number)?.replies = Some(Box::new(ReplyConsumer { tag: tag.clone(), address, has_dropped: false }));
+        connection.channel(number)?.replies =
+            Some(Box::new(ReplyConsumer { tag: tag.clone(), address, has_dropped: false }));
         if !nowait {
-            link.send(number, BasicConsumeOk { consumer_tag: tag });
+            connection.send(number, BasicConsumeOk { consumer_tag: tag });
         }
         Ok(())
     };
-    link.ask(number, link.session.open_replies(number), opened).await
+    connection.ask(number, connection.session.open_replies(number), opened).await
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Delivers a reply, or drops it.
     pub(crate) fn on_reply(&mut self, number: u16, message: Message, memory: Option<Arc<Share>>) {
         let is_admitted = self.admit_reply(message.size(), memory);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
-    channel::{Channel, Place},
+    channel::{Channel, ChannelState},
     codec::Frame,
     confirms::Confirms,
 };
@@ -15,7 +15,7 @@ const LOW: usize = 32;
 /// What there is at one number.
 #[derive(Debug, Default)]
 pub(crate) struct Slot {
-    pub(crate) place: Place,
+    pub(crate) state: ChannelState,
     /// No less than the number of any confirmed publish of the channels that had this number before. Their confirms may still
     /// come, and must not be taken for those of the channel that has it now.
     pub(crate) published_before: u64,
@@ -27,8 +27,8 @@ pub(crate) struct Slot {
 
 impl Slot {
     /// Puts another thing here, and gives the channel that was there.
-    pub(crate) fn put(&mut self, place: Place) -> Option<Box<Channel>> {
-        let Place::Open(channel) = std::mem::replace(&mut self.place, place) else { return None };
+    pub(crate) fn put(&mut self, state: ChannelState) -> Option<Box<Channel>> {
+        let ChannelState::Open(channel) = std::mem::replace(&mut self.state, state) else { return None };
         self.published_before += channel.confirms.as_ref().map_or(0, Confirms::count);
         Some(channel)
     }
@@ -39,7 +39,7 @@ impl Slot {
 pub(crate) struct Slots {
     low: Vec<Slot>,
     high: BTreeMap<u16, Slot>,
-    /// A bit for each number that has no slot and is [`Place::Closing`]: a client need never answer.
+    /// A bit for each number that has no slot and is [`ChannelState::Closing`]: a client need never answer.
     closing: Vec<u8>,
     /// The highest `published_before` of the slots that are gone.
     published_before: u64,
@@ -54,11 +54,11 @@ impl Slots {
         self.low.get_mut(usize::from(number)).or_else(|| self.high.get_mut(&number))
     }
 
-    pub(crate) fn place(&self, number: u16) -> &Place {
+    pub(crate) fn state(&self, number: u16) -> &ChannelState {
         match self.get(number) {
-            Some(slot) => &slot.place,
-            None if self.is_closing(number) => &Place::Closing,
-            None => &Place::Free,
+            Some(slot) => &slot.state,
+            None if self.is_closing(number) => &ChannelState::Closing,
+            None => &ChannelState::Free,
         }
     }
 
@@ -77,23 +77,23 @@ impl Slots {
             }
             return self.low.get_mut(index);
         }
-        let place = if self.is_closing(number) { Place::Closing } else { Place::Free };
+        let state = if self.is_closing(number) { ChannelState::Closing } else { ChannelState::Free };
         let (at, bit) = bit_of(number);
         if let Some(bits) = self.closing.get_mut(at) {
             *bits &= !bit;
         }
         let published_before = self.published_before;
-        Some(self.high.entry(number).or_insert_with(|| Slot { place, published_before, ..Slot::default() }))
+        Some(self.high.entry(number).or_insert_with(|| Slot { state, published_before, ..Slot::default() }))
     }
 
     /// Lets go of the slot of a high number, where no channel is open and nothing waits.
     pub(crate) fn tidy(&mut self, number: u16) {
         let Some(slot) = self.high.get(&number) else { return };
-        if matches!(slot.place, Place::Open(_)) || slot.busy || !slot.behind.is_empty() {
+        if matches!(slot.state, ChannelState::Open(_)) || slot.busy || !slot.behind.is_empty() {
             return;
         }
         self.published_before = self.published_before.max(slot.published_before);
-        if matches!(slot.place, Place::Closing) {
+        if matches!(slot.state, ChannelState::Closing) {
             let (at, bit) = bit_of(number);
             self.closing.resize(self.closing.len().max(at + 1), 0);
             if let Some(bits) = self.closing.get_mut(at) {

@@ -15,7 +15,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::link::Link;
+use crate::connection::Connection;
 
 /// How often it is looked whether anything has left of what is held.
 const LOOK: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ pub(crate) struct Stalls<'a> {
     counting: Option<(Stalled, Count<'a>)>,
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Gives back what has waited for long, where others may take it.
     pub(crate) fn poll_stalls(&mut self, cx: &mut Context<'_>) {
         while self.stalls.counting.is_none() {

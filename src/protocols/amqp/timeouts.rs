@@ -18,8 +18,8 @@ use tokio::{
 };
 
 use crate::{
+    connection::{Connection, Then},
     fault::Exception,
-    link::{Link, Then},
 };
 
 /// The next check comes a second later for each so many deliveries that the last one looked at.
@@ -50,7 +50,7 @@ impl Timeouts {
     }
 }
 
-impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
+impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
     /// Enforces the timeouts when it is time. It must not be called while a frame is handled.
     pub(crate) fn poll_timeouts(&mut self, cx: &mut Context<'_>) {
         if self.timeouts.timer.take_if(|timer| timer.as_mut().poll(cx).is_ready()).is_none() {

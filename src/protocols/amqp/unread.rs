@@ -13,7 +13,7 @@ use std::{
 use ferrymq_core::{ConsumerId, Session, Share, is_mostly_empty};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{channel::Room, link::Link};
+use crate::{channel::Room, connection::Connection};
 
 /// Bytes that may wait for any client.
 pub(crate) const LITTLE: usize = 128 * 1024;
@@ -116,7 +116,7 @@ impl Unread {
     }
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// So many deliveries of a consumer were put behind the bytes that waited `before`: it gets as many more once they are
     /// written, but for a little.
     pub(crate) fn passed_on(&mut self, consumer: ConsumerId, deliveries: u32, before: usize) {

@@ -5,36 +5,36 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{BasicAck, BasicNack, BasicReject},
+    connection::Connection,
     fault::Exception,
-    link::Link,
     unsettled::UnknownTag,
 };
 
 pub(crate) fn ack<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: &BasicAck,
 ) -> Result<(), Exception> {
-    settle(link, number, Settlement::Accept, method.delivery_tag, method.multiple)
+    settle(connection, number, Settlement::Accept, method.delivery_tag, method.multiple)
 }
 
 pub(crate) fn nack<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: &BasicNack,
 ) -> Result<(), Exception> {
     let settlement = if method.requeue { Settlement::Requeue } else { Settlement::Discard };
-    settle(link, number, settlement, method.delivery_tag, method.multiple)
+    settle(connection, number, settlement, method.delivery_tag, method.multiple)
 }
 
 pub(crate) fn reject<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: &BasicReject,
 ) -> Result<(), Exception> {
     // Unlike a nack, this counts against the delivery limit, as in RabbitMQ 4.3.
     let settlement = if method.requeue { Settlement::Fail } else { Settlement::Discard };
-    settle(link, number, settlement, method.delivery_tag, false)
+    settle(connection, number, settlement, method.delivery_tag, false)
 }
 
 fn unknown(UnknownTag(tag): UnknownTag) -> Exception {
@@ -42,24 +42,24 @@ fn unknown(UnknownTag(tag): UnknownTag) -> Exception {
 }
 
 fn settle<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     settlement: Settlement,
     tag: u64,
     multiple: bool,
 ) -> Result<(), Exception> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     if channel.transaction.is_some() {
         return channel.unsettled.defer(tag, multiple, settlement).map_err(unknown);
     }
-    // Taken out of the link while both are in use.
+    // Taken out of the connection while both are in use.
     let mut unsettled = std::mem::take(&mut channel.unsettled);
     let (before, mut known) = (unsettled.len(), Ok(()));
-    link.settle_later(settlement, |ids| known = unsettled.settle(tag, multiple, ids));
+    connection.settle_later(settlement, |ids| known = unsettled.settle(tag, multiple, ids));
     let settled = before - unsettled.len();
-    link.channel(number)?.unsettled = unsettled;
+    connection.channel(number)?.unsettled = unsettled;
     known.map_err(unknown)?;
-    link.settled(number, settled);
-    link.deliver_held(number);
+    connection.settled(number, settled);
+    connection.deliver_held(number);
     Ok(())
 }

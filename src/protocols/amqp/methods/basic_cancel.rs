@@ -5,32 +5,32 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{BasicCancel, BasicCancelOk},
+    connection::Connection,
     fault::Stop,
-    link::Link,
 };
 
 /// What the consumer was sent stays unsettled; what is held or under way is given back.
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: BasicCancel,
 ) -> Result<(), Stop> {
-    if link.channel(number)?.is_reply_tag(&method.consumer_tag) {
-        link.channel(number)?.replies = None;
-        link.session.close_replies(number);
+    if connection.channel(number)?.is_reply_tag(&method.consumer_tag) {
+        connection.channel(number)?.replies = None;
+        connection.session.close_replies(number);
     }
-    let consumer = link.channel(number)?.by_tag.get(&method.consumer_tag).copied();
-    let answer = move |link: &mut Link<'_, S, T>, ()| {
+    let consumer = connection.channel(number)?.by_tag.get(&method.consumer_tag).copied();
+    let answer = move |connection: &mut Connection<'_, S, T>, ()| {
         if !method.nowait {
-            link.send(number, BasicCancelOk { consumer_tag: method.consumer_tag });
+            connection.send(number, BasicCancelOk { consumer_tag: method.consumer_tag });
         }
         Ok(())
     };
     // A consumer that is not there is no error: its queue may have gone a moment ago.
-    let Some(consumer) = consumer else { return answer(link, ()) };
-    if let Some(gone) = link.channel(number)?.remove_consumer(consumer) {
-        link.unread.orphan(consumer, &gone.room);
+    let Some(consumer) = consumer else { return answer(connection, ()) };
+    if let Some(gone) = connection.channel(number)?.remove_consumer(consumer) {
+        connection.unread.orphan(consumer, &gone.room);
     }
-    link.give_back_held(number, consumer);
-    link.ask(number, link.session.cancel(consumer), answer).await
+    connection.give_back_held(number, consumer);
+    connection.ask(number, connection.session.cancel(consumer), answer).await
 }

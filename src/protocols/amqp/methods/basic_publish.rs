@@ -8,10 +8,10 @@ use crate::{
     body::{Body, LEAST_ROOM},
     channel::{Incoming, IncomingContent},
     codec::{BasicPublish, BasicReturn, ContentHeader},
+    connection::Connection,
     convert,
     dispatch::PUBLISH,
     fault::{Code, Exception, Stop},
-    link::Link,
     methods::channel_class,
     wire::kept,
 };
@@ -21,25 +21,25 @@ const FREE_PROPERTIES: u64 = 4096;
 
 /// The method; its content follows.
 pub(crate) fn begin<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     publish: BasicPublish,
 ) -> Result<(), Exception> {
     if publish.immediate {
         return Err(Exception::not_implemented("immediate=true"));
     }
-    link.channel(number)?.incoming = Some(Incoming { publish, content: None });
+    connection.channel(number)?.incoming = Some(Incoming { publish, content: None });
     Ok(())
 }
 
 /// The content header.
 pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     header: ContentHeader,
 ) -> Result<(), Stop> {
-    let most = link.settings.max_message_bytes;
-    let channel = link.channel(number)?;
+    let most = connection.settings.max_message_bytes;
+    let channel = connection.channel(number)?;
     let sentence = match &mut channel.incoming {
         Some(incoming @ Incoming { content: None, .. }) => {
             let body_size = convert::body_size(header.body_size, most)?;
@@ -50,10 +50,10 @@ pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
                 seen: None,
             });
             if body_size == 0 {
-                return body(link, number, Bytes::new()).await;
+                return body(connection, number, Bytes::new()).await;
             }
-            return match link.channels.begun.replace(number) {
-                Some(other) if other != number => keep_properties(link, other).await,
+            return match connection.channels.begun.replace(number) {
+                Some(other) if other != number => keep_properties(connection, other).await,
                 _ => Ok(()),
             };
         }
@@ -66,27 +66,27 @@ pub(crate) async fn header<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 /// Keeps the properties of a message whose body is not whole when more is read, or another one begins. What they were read
 /// into is let go of, which is far larger.
 pub(crate) async fn keep_properties<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Stop> {
-    let Some(content) = link.channels.content(number) else { return Ok(()) };
+    let Some(content) = connection.channels.content(number) else { return Ok(()) };
     content.properties = Bytes::copy_from_slice(&content.properties);
     let bytes = content.properties.len() as u64;
-    if bytes <= FREE_PROPERTIES && link.channels.leave_uncounted(number) {
+    if bytes <= FREE_PROPERTIES && connection.channels.leave_uncounted(number) {
         return Ok(());
     }
-    let incoming = link.channels.get(number).and_then(|channel| channel.incoming.as_mut());
+    let incoming = connection.channels.get(number).and_then(|channel| channel.incoming.as_mut());
     let Some(Incoming { publish, content: Some(content) }) = incoming else { return Ok(()) };
-    if let Err(exception) = may_gather(link.session, publish) {
+    if let Err(exception) = may_gather(connection.session, publish) {
         let exception = exception.at(PUBLISH);
         if !exception.ends_channel_only() {
             return Err(exception.into());
         }
         // Closed here, as no frame of that channel is being handled. In a box: each connection would have room for it.
-        return Box::pin(channel_class::close_with(link, number, exception)).await;
+        return Box::pin(channel_class::close_with(connection, number, exception)).await;
     }
     content.kept += bytes;
-    gather(link, bytes).await
+    gather(connection, bytes).await
 }
 
 /// Refuses who may not write, before its message takes of the budget. Most messages never do, and are checked only as they are
@@ -98,28 +98,28 @@ fn may_gather(session: &impl Session, publish: &BasicPublish) -> Result<(), Exce
 
 /// Takes memory for more of what is not whole yet. Too much of that cannot be held back: only more of it would end the wait.
 async fn gather<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     bytes: u64,
 ) -> Result<(), Stop> {
-    let most = link.clog.most_incoming;
-    let (bytes, of_frame) = link.keep_of_frame(bytes);
-    if link.incoming.taken() + bytes > most + of_frame + link.clog.whole_bytes {
+    let most = connection.clog.most_incoming;
+    let (bytes, of_frame) = connection.keep_of_frame(bytes);
+    if connection.incoming.taken() + bytes > most + of_frame + connection.clog.whole_bytes {
         let sentence = format!("more than {most} bytes of unfinished messages on one connection");
         return Err(Exception::new(Code::NotAllowed, sentence).into());
     }
     if bytes == 0 {
         return Ok(());
     }
-    link.make_room(bytes).await
+    connection.make_room(bytes).await
 }
 
 /// A piece of the body.
 pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     piece: Bytes,
 ) -> Result<(), Stop> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     let Some(incoming) = channel.incoming.take() else {
         let sentence = "expected method frame, got non method frame instead";
         return Err(Exception::new(Code::UnexpectedFrame, sentence).into());
@@ -135,70 +135,71 @@ pub(crate) async fn body<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     }
     if piece.len() == content.body.size() {
         // The body of most messages: one frame, kept as it was read.
-        return publish_message(link, number, publish, content.properties, (piece, content.kept)).await;
+        return publish_message(connection, number, publish, content.properties, (piece, content.kept)).await;
     }
     if content.body.came() == 0 {
-        may_gather(link.session, &publish).inspect_err(|_| link.incoming.give_back(content.gathered()))?;
+        may_gather(connection.session, &publish).inspect_err(|_| connection.incoming.give_back(content.gathered()))?;
     }
     let least = if content.body.has_room() { 0 } else { content.body.size().min(LEAST_ROOM) };
     let bytes = piece.len().max(least);
-    gather(link, bytes as u64).await?;
+    gather(connection, bytes as u64).await?;
     content.kept += (bytes - piece.len()) as u64;
     content.body.put(&piece);
     if piece.len() == left {
         let gathered = content.gathered();
-        return publish_message(link, number, publish, content.properties, (content.body.join(), gathered)).await;
+        return publish_message(connection, number, publish, content.properties, (content.body.join(), gathered)).await;
     }
-    link.channel(number)?.incoming = Some(Incoming { publish, content: Some(content) });
+    connection.channel(number)?.incoming = Some(Incoming { publish, content: Some(content) });
     Ok(())
 }
 
 /// Publishes a message, for which so many bytes were taken of the budget of memory.
 async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     publish: BasicPublish,
     properties: Bytes,
     (body, gathered): (Bytes, u64),
 ) -> Result<(), Stop> {
     // Each channel may have one that waits, for as long as a disk is full.
-    let (properties, body) = if link.has_waiting() { (kept(&properties), kept(&body)) } else { (properties, body) };
+    let (properties, body) =
+        if connection.has_waiting() { (kept(&properties), kept(&body)) } else { (properties, body) };
     let uncounted = ((properties.len() + body.len()) as u64).saturating_sub(gathered);
     let mandatory = publish.mandatory;
-    let (replies, transaction) = match link.channels.get(number) {
+    let (replies, transaction) = match connection.channels.get(number) {
         Some(channel) => (channel.replies.as_deref(), channel.transaction.as_deref_mut()),
         None => (None, None),
     };
     let reply_address = replies.map(|replies| &replies.address);
-    let converted = convert::message(publish, properties, body, &link.peer.user, reply_address);
-    let (message, partition) = converted.inspect_err(|_| link.incoming.give_back(gathered))?;
+    let converted = convert::message(publish, properties, body, &connection.peer.user, reply_address);
+    let (message, partition) = converted.inspect_err(|_| connection.incoming.give_back(gathered))?;
     if let Some(transaction) = transaction {
-        link.incoming.give_back(gathered);
-        link.session.may_publish(&message.exchange).map_err(Exception::from)?;
-        return Ok(transaction.publish(message, partition, mandatory, &link.peer.memory_of_transactions)?);
+        connection.incoming.give_back(gathered);
+        connection.session.may_publish(&message.exchange).map_err(Exception::from)?;
+        return Ok(transaction.publish(message, partition, mandatory, &connection.peer.memory_of_transactions)?);
     }
-    let before = link.channels.published_before(number);
-    let own = link.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());
+    let before = connection.channels.published_before(number);
+    let own = connection.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());
     let tag = own.map(|own| Tag { channel: number, sequence: before + own });
-    link.clog.publishing_bytes += uncounted;
-    link.clog.whole_bytes += gathered;
-    let published = move |link: &mut Link<'_, S, T>, published| {
-        link.incoming.give_back(gathered);
-        link.clog.publishing_bytes -= uncounted;
-        link.clog.whole_bytes -= gathered;
-        link.channel(number)?.publishing = false;
-        answer(link, number, (mandatory, own), published)
+    connection.clog.publishing_bytes += uncounted;
+    connection.clog.whole_bytes += gathered;
+    let published = move |connection: &mut Connection<'_, S, T>, published| {
+        connection.incoming.give_back(gathered);
+        connection.clog.publishing_bytes -= uncounted;
+        connection.clog.whole_bytes -= gathered;
+        connection.channel(number)?.publishing = false;
+        answer(connection, number, (mandatory, own), published)
     };
-    link.ask(number, link.session.publish(message, partition, tag), published).await?;
-    if link.channels.is_busy(number) {
-        link.channel(number)?.publishing = true;
-        link.tell_alarm();
+    connection.ask(number, connection.session.publish(message, partition, tag), published).await?;
+    if connection.channels.is_busy(number) {
+        connection.channel(number)?.publishing = true;
+        connection.tell_alarm();
     }
     Ok(())
 }
 
 fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     (mandatory, own): (bool, Option<u64>),
     published: Result<Published, Refusal>,
@@ -210,8 +211,8 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             if mandatory {
                 // A return names no publish, and lapin takes it for that of the next confirm. So its own follows at once, and
                 // stands for no other: what is decided already is told before.
-                link.tell_confirms();
-                return_unroutable(link, number, message);
+                connection.tell_confirms();
+                return_unroutable(connection, number, message);
             }
             Confirmation::Stored
         }
@@ -219,11 +220,11 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         Err(Refusal::Unavailable { .. }) if own.is_some() => Confirmation::Rejected,
         Err(refusal) => return Err(Exception::from(refusal).into()),
     };
-    if let (Some(own), Some(confirms)) = (own, &mut link.channel(number)?.confirms) {
+    if let (Some(own), Some(confirms)) = (own, &mut connection.channel(number)?.confirms) {
         confirms.decide(own, outcome);
-        link.has_news(number);
+        connection.has_news(number);
         if is_returned {
-            link.tell_confirms();
+            connection.tell_confirms();
         }
     }
     Ok(())
@@ -231,7 +232,7 @@ fn answer<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 
 /// Sends a mandatory message that went to no queue back to its publisher.
 pub(crate) fn return_unroutable<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     message: Message,
 ) {
@@ -241,8 +242,8 @@ pub(crate) fn return_unroutable<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         exchange: message.exchange.as_text().clone(),
         routing_key: message.routing_key.as_text().clone(),
     };
-    link.send(number, returned);
+    connection.send(number, returned);
     // The client may not read it.
-    link.put_content(number, &Message { body: kept(&message.body), ..message }, None);
-    link.settings.counts.was_returned();
+    connection.put_content(number, &Message { body: kept(&message.body), ..message }, None);
+    connection.settings.counts.was_returned();
 }

@@ -11,9 +11,9 @@ use tokio::{
 
 use crate::{
     codec::{BasicQos, BasicQosOk},
+    connection::Connection,
     fault::{Exception, Stop},
     keeping::limit_consumers,
-    link::Link,
 };
 
 /// What a shared prefetch counts for each consumer. Its leader is told of each, and nothing waits for that: a few bytes from
@@ -23,14 +23,14 @@ const PER_CONSUMER: Duration = Duration::from_micros(100);
 const PER_CONSUMER_OF_ALL: Duration = Duration::from_micros(20);
 
 /// Counts that leaders were told so many limits of consumers, and gives how long the next ones are to wait.
-pub(crate) fn count_limits<S, T>(link: &Link<'_, S, T>, limits: usize) -> Duration {
+pub(crate) fn count_limits<S, T>(connection: &Connection<'_, S, T>, limits: usize) -> Duration {
     let limits = u32::try_from(limits).unwrap_or(u32::MAX);
-    let of_all = link.settings.prefetch_pace.count(PER_CONSUMER_OF_ALL * limits);
-    link.prefetch_pace.count(PER_CONSUMER * limits).max(of_all)
+    let of_all = connection.settings.prefetch_pace.count(PER_CONSUMER_OF_ALL * limits);
+    connection.prefetch_pace.count(PER_CONSUMER * limits).max(of_all)
 }
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: BasicQos,
 ) -> Result<(), Stop> {
@@ -38,24 +38,24 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::not_implemented(format!("prefetch_size!=0 ({})", method.prefetch_size)).into());
     }
     let most = NonZeroU16::new(method.prefetch_count);
-    let session = link.session;
-    let channel = link.channel(number)?;
+    let session = connection.session;
+    let channel = connection.channel(number)?;
     let mut pause = Duration::ZERO;
     if method.global {
         channel.shared_prefetch = most;
         limit_consumers(channel, session);
         let consumers = channel.consumers.len();
-        pause = count_limits(link, consumers);
+        pause = count_limits(connection, consumers);
     } else {
         channel.prefetch = most;
     }
-    let answer = move |link: &mut Link<'_, S, T>, ()| {
-        link.send(number, BasicQosOk {});
-        link.deliver_held(number);
+    let answer = move |connection: &mut Connection<'_, S, T>, ()| {
+        connection.send(number, BasicQosOk {});
+        connection.deliver_held(number);
         Ok(())
     };
     if pause.is_zero() {
-        return answer(link, ());
+        return answer(connection, ());
     }
-    link.ask(number, sleep(pause), answer).await
+    connection.ask(number, sleep(pause), answer).await
 }

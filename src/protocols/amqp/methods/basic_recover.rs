@@ -3,10 +3,10 @@
 use ferrymq_core::{Session, Settlement};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{codec::BasicRecoverOk, fault::Exception, link::Link};
+use crate::{codec::BasicRecoverOk, connection::Connection, fault::Exception};
 
 pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     requeue: bool,
     answer: bool,
@@ -16,14 +16,14 @@ pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         return Err(Exception::not_implemented(sentence));
     }
     let mut back = Vec::new();
-    link.channel(number)?.unsettled.take_all(|sent| back.push(sent.id));
+    connection.channel(number)?.unsettled.take_all(|sent| back.push(sent.id));
     let settled = back.len();
-    link.settle_later(Settlement::Requeue, |ids| ids.extend(back));
-    link.settle_now();
+    connection.settle_later(Settlement::Requeue, |ids| ids.extend(back));
+    connection.settle_now();
     if answer {
-        link.send(number, BasicRecoverOk {});
+        connection.send(number, BasicRecoverOk {});
     }
-    link.settled(number, settled);
-    link.deliver_held(number);
+    connection.settled(number, settled);
+    connection.deliver_held(number);
     Ok(())
 }

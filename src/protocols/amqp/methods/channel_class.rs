@@ -4,11 +4,11 @@ use ferrymq_core::{Session, Work};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
-    channel::{Channel, Place},
+    channel::{Channel, ChannelState},
     codec::{ChannelClose, ChannelCloseOk, ChannelFlow, ChannelFlowOk, ChannelOpenOk},
+    connection::Connection,
     counts::OpenChannel,
     fault::{Code, Exception, Stop},
-    link::Link,
 };
 
 /// Channels that any connection may have, whatever others have.
@@ -18,125 +18,127 @@ const BYTES: u64 = 2048;
 
 /// `channel.open`
 pub(crate) fn open<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Exception> {
-    let most = link.peer.channel_max;
+    let most = connection.peer.channel_max;
     if number > most {
         let sentence = format!("channel {number} is above the negotiated channel_max ({most})");
         return Err(Exception::new(Code::NotAllowed, sentence));
     }
-    let mut memory = (link.channels.count() >= FEW).then(|| link.peer.memory_of_channels.share(Work::Reading));
+    let mut memory =
+        (connection.channels.count() >= FEW).then(|| connection.peer.memory_of_channels.share(Work::Reading));
     if memory.as_mut().is_some_and(|memory| !memory.try_take(BYTES)) {
         let sentence = "no memory for more channels on this broker; close some, or give the brokers more memory";
         return Err(Exception::new(Code::NotAllowed, sentence));
     }
-    link.session.open_channel().map_err(|refusal| Exception::new(Code::NotAllowed, refusal.to_string()))?;
-    let _counted = Some(OpenChannel::new(&link.settings.counts));
+    connection.session.open_channel().map_err(|refusal| Exception::new(Code::NotAllowed, refusal.to_string()))?;
+    let _counted = Some(OpenChannel::new(&connection.settings.counts));
     // Where this has waited behind a request, a close that came meanwhile has not found the channel to mark.
-    let is_abandoned = link.ended.is_some() || link.wire.is_broken() || link.channels.has_close_behind(number);
+    let is_abandoned =
+        connection.ended.is_some() || connection.wire.is_broken() || connection.channels.has_close_behind(number);
     let channel = Channel { is_abandoned, _counted, _memory: memory, ..Channel::default() };
-    link.channels.put(number, Place::Open(Box::new(channel)));
-    link.share_anew();
-    link.send(number, ChannelOpenOk::default());
+    connection.channels.put(number, ChannelState::Open(Box::new(channel)));
+    connection.share_anew();
+    connection.send(number, ChannelOpenOk::default());
     Ok(())
 }
 
 /// `channel.flow`: a client may not stop its deliveries by it; it has `basic.qos`.
 pub(crate) fn flow<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: &ChannelFlow,
 ) -> Result<(), Exception> {
     if !method.active {
         return Err(Exception::not_implemented("active=false"));
     }
-    link.send(number, ChannelFlowOk { active: true });
+    connection.send(number, ChannelFlowOk { active: true });
     Ok(())
 }
 
 /// `channel.close`: all that the channel held is given back before it is answered.
 pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Stop> {
     // Confirms that are decided are told before.
-    link.tell_confirms();
-    let Some(channel) = link.channels.put(number, Place::Free) else {
-        link.send(number, ChannelCloseOk {});
+    connection.tell_confirms();
+    let Some(channel) = connection.channels.put(number, ChannelState::Free) else {
+        connection.send(number, ChannelCloseOk {});
         return Ok(());
     };
-    release(link, number, channel, true).await
+    release(connection, number, channel, true).await
 }
 
 /// Closes a channel whose client did wrong. Until it answers, what it sends there is passed over.
 pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     exception: Exception,
 ) -> Result<(), Stop> {
     let text = exception.text();
-    tracing::info!(user = %link.peer.user, channel = number, "closing a channel: {text}");
-    link.tell_confirms();
-    let Some(channel) = link.channels.put(number, Place::Closing) else { return Ok(()) };
+    tracing::info!(user = %connection.peer.user, channel = number, "closing a channel: {text}");
+    connection.tell_confirms();
+    let Some(channel) = connection.channels.put(number, ChannelState::Closing) else { return Ok(()) };
     let (class_id, method_id) = exception.method;
     let close = ChannelClose { reply_code: exception.code.number(), reply_text: text.into(), class_id, method_id };
-    link.send(number, close);
-    release(link, number, channel, false).await
+    connection.send(number, close);
+    release(connection, number, channel, false).await
 }
 
 /// Closes all channels, without a word to the client, which has closed their connection. What they hold goes back together and
 /// in its order: another consumer may wait for it.
 pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
 ) -> Result<(), Stop> {
-    let channels = link.channels.take_open();
-    let decided = let_go(link, channels);
-    link.ask(0, decided, |_, ()| Ok(())).await
+    let channels = connection.channels.take_open();
+    let decided = let_go(connection, channels);
+    connection.ask(0, decided, |_, ()| Ok(())).await
 }
 
 /// Only the answer to the client, where it asked, waits to hear which queues went with the channel's consumers: one of these may
 /// have no leader.
 async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     channel: Box<Channel>,
     answer: bool,
 ) -> Result<(), Stop> {
     if channel.replies.is_some() {
-        link.session.close_replies(number);
+        connection.session.close_replies(number);
     }
-    let decided = let_go(link, vec![channel]);
-    let released = move |link: &mut Link<'_, S, T>, ()| {
+    let decided = let_go(connection, vec![channel]);
+    let released = move |connection: &mut Connection<'_, S, T>, ()| {
         if answer {
-            link.send(number, ChannelCloseOk {});
+            connection.send(number, ChannelCloseOk {});
         }
         Ok(())
     };
-    link.ask(number, decided, released).await
+    connection.ask(number, decided, released).await
 }
 
 /// Cancels the consumers of channels. What these hold goes back after that, so that it does not come to them again.
 /// Returns what waits until it is decided which queues go with them.
 #[allow(clippy::vec_box, reason = "channels are kept in boxes")]
 fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'a, S, T>,
+    connection: &mut Connection<'a, S, T>,
     mut channels: Vec<Box<Channel>>,
 ) -> impl Future<Output = ()> + Send + use<'a, S, T> {
-    let (session, mut cancels) = (link.session, Vec::new());
+    let (session, mut cancels) = (connection.session, Vec::new());
     for channel in &mut channels {
         session.close_channel();
         if let Some(content) = channel.incoming.take().and_then(|incoming| incoming.content) {
-            link.incoming.give_back(content.gathered());
+            connection.incoming.give_back(content.gathered());
         }
-        channel.keeping.give_back(&mut link.kept);
+        channel.keeping.give_back(&mut connection.kept);
         for (id, consumer) in std::mem::take(&mut channel.consumers) {
-            link.unread.orphan(id, &consumer.room);
+            connection.unread.orphan(id, &consumer.room);
             // Its room is the memory of what waits here.
             cancels.push((session.cancel(id), consumer.room));
         }
     }
-    link.requeue(&channels, link.is_leaving());
+    connection.requeue(&channels, connection.is_shutting_down());
     async move {
         for (cancel, _room) in cancels {
             cancel.await;

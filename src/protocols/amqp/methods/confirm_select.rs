@@ -6,22 +6,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     codec::{ConfirmSelect, ConfirmSelectOk},
     confirms::Confirms,
+    connection::Connection,
     fault::Exception,
-    link::Link,
 };
 
 pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: &ConfirmSelect,
 ) -> Result<(), Exception> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     if channel.transaction.is_some() {
         return Err(Exception::precondition("cannot switch from tx to confirm mode"));
     }
     channel.confirms.get_or_insert_with(Confirms::new);
     if !method.nowait {
-        link.send(number, ConfirmSelectOk {});
+        connection.send(number, ConfirmSelectOk {});
     }
     Ok(())
 }

@@ -5,23 +5,23 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{ConnectionUpdateSecretOk, Method},
+    connection::Connection,
     fault::{Code, Exception, Stop},
-    link::Link,
 };
 
 pub(crate) fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     method: &Method,
 ) -> Result<(), Stop> {
     match method {
         Method::ConnectionClose(_) => {
             // Confirms that are decided are told before the answer.
-            link.tell_confirms();
+            connection.tell_confirms();
             Err(Stop::ClosedByClient)
         }
         Method::ConnectionUpdateSecret(_) => {
             // Only tokens expire. For a user with a password the secret changes nothing, as in RabbitMQ.
-            link.send(0, ConnectionUpdateSecretOk {});
+            connection.send(0, ConnectionUpdateSecretOk {});
             Ok(())
         }
         other => {

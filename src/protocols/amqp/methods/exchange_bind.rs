@@ -6,42 +6,42 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     arguments::headers,
     codec::{ExchangeBind, ExchangeBindOk, ExchangeUnbind, ExchangeUnbindOk, Table},
+    connection::Connection,
     convert,
     fault::{Exception, Stop},
-    link::Link,
 };
 
 pub(crate) async fn bind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: ExchangeBind,
 ) -> Result<(), Stop> {
     let binding = binding(method.source, method.destination, method.routing_key, &method.arguments)?;
-    let answer = move |link: &mut Link<'_, S, T>, done: Result<(), Refusal>| {
+    let answer = move |connection: &mut Connection<'_, S, T>, done: Result<(), Refusal>| {
         done.map_err(Exception::from)?;
         if !method.nowait {
-            link.send(number, ExchangeBindOk {});
+            connection.send(number, ExchangeBindOk {});
         }
         Ok(())
     };
-    link.ask(number, link.session.bind_exchange(binding), answer).await
+    connection.ask(number, connection.session.bind_exchange(binding), answer).await
 }
 
 pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: ExchangeUnbind,
 ) -> Result<(), Stop> {
     let binding = binding(method.source, method.destination, method.routing_key, &method.arguments)?;
-    let answer = move |link: &mut Link<'_, S, T>, done: Result<(), Refusal>| {
+    let answer = move |connection: &mut Connection<'_, S, T>, done: Result<(), Refusal>| {
         done.map_err(Exception::from)?;
         if !method.nowait {
-            link.send(number, ExchangeUnbindOk {});
+            connection.send(number, ExchangeUnbindOk {});
         }
         Ok(())
     };
     let what = format!("unbinding of exchange '{}'", binding.destination);
-    link.ask_to_remove(number, method.nowait, what, link.session.unbind_exchange(binding), answer).await
+    connection.ask_to_remove(number, method.nowait, what, connection.session.unbind_exchange(binding), answer).await
 }
 
 fn binding(

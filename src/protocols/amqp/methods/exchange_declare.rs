@@ -6,29 +6,29 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     arguments::{self, Arguments},
     codec::{ExchangeDeclare, ExchangeDeclareOk},
+    connection::Connection,
     convert,
     fault::{Exception, Stop},
-    link::Link,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: ExchangeDeclare,
 ) -> Result<(), Stop> {
     let name = convert::named_exchange(method.exchange)?;
-    let answer = move |link: &mut Link<'_, S, T>, declared: Result<(), Refusal>| {
+    let answer = move |connection: &mut Connection<'_, S, T>, declared: Result<(), Refusal>| {
         declared.map_err(Exception::from)?;
         if !method.nowait {
-            link.send(number, ExchangeDeclareOk {});
+            connection.send(number, ExchangeDeclareOk {});
         }
         Ok(())
     };
-    let session = link.session;
+    let session = connection.session;
     if method.passive {
-        link.ask(number, async move { session.check_exchange(&name).await }, answer).await
+        connection.ask(number, async move { session.check_exchange(&name).await }, answer).await
     } else {
-        let virtual_host = &link.peer.virtual_host;
+        let virtual_host = &connection.peer.virtual_host;
         let given = Arguments { table: &method.arguments, kind: Kind::Exchange, name: name.as_str(), virtual_host };
         let asked = arguments::of_exchange(&method.kind, &given)?;
         let declaration = ExchangeDeclaration {
@@ -40,6 +40,6 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             alternate: asked.alternate,
             delayed: asked.delayed,
         };
-        link.ask(number, session.declare_exchange(declaration), answer).await
+        connection.ask(number, session.declare_exchange(declaration), answer).await
     }
 }

@@ -4,9 +4,9 @@ use ferrymq_core::{ByteString, QueueName, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
+    connection::{Connection, Then},
     convert,
     fault::{Code, Exception, Stop},
-    link::{Link, Then},
 };
 
 pub(crate) mod basic_ack;
@@ -28,8 +28,8 @@ pub(crate) mod queue_delete;
 pub(crate) mod queue_purge;
 pub(crate) mod tx_class;
 
-impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
-    /// As [`Link::ask`], for a request that takes something away; `what` names it in the log. It is given up where the client
+impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
+    /// As [`Connection::ask`], for a request that takes something away; `what` names it in the log. It is given up where the client
     /// has gone without the answer that it wanted, before it begins or while it waits: the client may have gone on at another
     /// broker while this one was paused or cut off, and the request would take what it has made there.
     fn ask_to_remove<R: Send + 'a>(
@@ -40,8 +40,8 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'a, S, T> {
         request: impl Future<Output = R> + Send + 'a,
         then: impl FnOnce(&mut Self, R) -> Result<(), Stop> + Send + 'a,
     ) -> impl Future<Output = Result<(), Stop>> {
-        let given_up: Then<'a, S, T> = Box::new(move |link: &mut Link<'a, S, T>| {
-            tracing::info!(user = %link.peer.user, what = what.as_str(), "a request is given up: who asked has gone");
+        let given_up: Then<'a, S, T> = Box::new(move |connection: &mut Connection<'a, S, T>| {
+            tracing::info!(user = %connection.peer.user, what = what.as_str(), "a request is given up: who asked has gone");
             Ok(())
         });
         self.ask_boxed(number, Box::pin(request), then, (!nowait).then_some(given_up))

@@ -6,44 +6,44 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     arguments::headers,
     codec::{QueueBind, QueueBindOk, QueueUnbind, QueueUnbindOk, Table},
+    connection::Connection,
     convert,
     fault::{Exception, Stop},
-    link::Link,
 };
 
 pub(crate) async fn bind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: QueueBind,
 ) -> Result<(), Stop> {
-    let binding = binding(link, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
-    let bound = move |link: &mut Link<'_, S, T>, bound: Result<(), Refusal>| {
+    let binding = binding(connection, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
+    let bound = move |connection: &mut Connection<'_, S, T>, bound: Result<(), Refusal>| {
         bound.map_err(Exception::from)?;
         if !method.nowait {
-            link.send(number, QueueBindOk {});
+            connection.send(number, QueueBindOk {});
         }
         Ok(())
     };
-    link.ask(number, link.session.bind(binding), bound).await
+    connection.ask(number, connection.session.bind(binding), bound).await
 }
 
 pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: QueueUnbind,
 ) -> Result<(), Stop> {
-    let binding = binding(link, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
+    let binding = binding(connection, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
     let what = format!("unbinding of queue '{}'", binding.queue);
-    let unbound = move |link: &mut Link<'_, S, T>, unbound: Result<(), Refusal>| {
+    let unbound = move |connection: &mut Connection<'_, S, T>, unbound: Result<(), Refusal>| {
         unbound.map_err(Exception::from)?;
-        link.send(number, QueueUnbindOk {});
+        connection.send(number, QueueUnbindOk {});
         Ok(())
     };
-    link.ask_to_remove(number, false, what, link.session.unbind(binding), unbound).await
+    connection.ask_to_remove(number, false, what, connection.session.unbind(binding), unbound).await
 }
 
 fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     queue: ByteString,
     exchange: ByteString,
@@ -51,7 +51,7 @@ fn binding<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     arguments: &Table,
 ) -> Result<BindingDeclaration, Exception> {
     let last = queue.is_empty();
-    let queue = link.queue(number, queue)?;
+    let queue = connection.queue(number, queue)?;
     // Where both are left out, the last declared queue's name is the key as well.
     let routing_key = if last && routing_key.is_empty() { queue.as_text().clone() } else { routing_key };
     Ok(BindingDeclaration {

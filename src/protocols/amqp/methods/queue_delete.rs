@@ -5,31 +5,32 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
     codec::{QueueDelete, QueueDeleteOk},
+    connection::Connection,
     fault::{Exception, Stop},
-    link::Link,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
     method: QueueDelete,
 ) -> Result<(), Stop> {
-    let (queue, session) = (link.queue(number, method.queue)?, link.session);
+    let (queue, session) = (connection.queue(number, method.queue)?, connection.session);
     let what = format!("deletion of queue '{queue}'");
     let (if_unused, if_empty) = (method.if_unused, method.if_empty);
-    let deleted = move |link: &mut Link<'_, S, T>, messages: Result<u64, Refusal>| {
+    let deleted = move |connection: &mut Connection<'_, S, T>, messages: Result<u64, Refusal>| {
         let messages = messages.map_err(Exception::from)?;
         if !method.nowait {
-            link.send(number, QueueDeleteOk { message_count: u32::try_from(messages).unwrap_or(u32::MAX) });
+            connection.send(number, QueueDeleteOk { message_count: u32::try_from(messages).unwrap_or(u32::MAX) });
         }
         Ok(())
     };
-    link.ask_to_remove(
-        number,
-        method.nowait,
-        what,
-        async move { session.delete_queue(&queue, if_unused, if_empty).await },
-        deleted,
-    )
-    .await
+    connection
+        .ask_to_remove(
+            number,
+            method.nowait,
+            what,
+            async move { session.delete_queue(&queue, if_unused, if_empty).await },
+            deleted,
+        )
+        .await
 }

@@ -6,8 +6,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     channel::Channel,
     codec::{TxCommitOk, TxRollbackOk, TxSelectOk},
+    connection::Connection,
     fault::{Code, Exception, Stop},
-    link::Link,
     methods::basic_publish,
     transaction::OpenTransaction,
 };
@@ -17,66 +17,66 @@ const DELIVERIES_A_METHOD: usize = 256;
 
 /// `tx.select`
 pub(crate) fn select<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Exception> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     if channel.confirms.is_some() {
         return Err(Exception::precondition("cannot switch from confirm to tx mode"));
     }
     channel.transaction.get_or_insert_default();
-    link.send(number, TxSelectOk {});
+    connection.send(number, TxSelectOk {});
     Ok(())
 }
 
 /// `tx.rollback`: what was acknowledged is unsettled again, and is not requeued.
 pub(crate) fn roll_back<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Exception> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     take(channel)?;
     channel.unsettled.roll_back();
     let work = u16::try_from(channel.unsettled.len() / DELIVERIES_A_METHOD).unwrap_or(u16::MAX);
-    link.methods_in_a_row += u32::from(work);
-    link.send(number, TxRollbackOk {});
+    connection.methods_in_a_row += u32::from(work);
+    connection.send(number, TxRollbackOk {});
     Ok(())
 }
 
 /// `tx.commit`
 pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
-    link: &mut Link<'_, S, T>,
+    connection: &mut Connection<'_, S, T>,
     number: u16,
 ) -> Result<(), Stop> {
-    let channel = link.channel(number)?;
+    let channel = connection.channel(number)?;
     let OpenTransaction { publishes, mandatory, memory, .. } = take(channel)?;
     let mut settlements = channel.unsettled.begin_commit();
     // These change nothing in their logs, and only give credit to their readers.
     for (id, settlement) in settlements.extract_if(.., |(id, _)| id.reader.is_some()) {
-        link.settle_later(settlement, |ids| ids.push(id));
+        connection.settle_later(settlement, |ids| ids.push(id));
     }
     let has_publishes = !publishes.is_empty();
-    let answer = move |link: &mut Link<'_, S, T>, committed: Result<Committed, Refusal>| {
-        let channel = link.channel(number)?;
+    let answer = move |connection: &mut Connection<'_, S, T>, committed: Result<Committed, Refusal>| {
+        let channel = connection.channel(number)?;
         channel.publishing = false;
         let settled = channel.unsettled.end_commit();
         let Committed { unroutable } = committed.map_err(not_committed)?;
         for (_, message) in mandatory.into_iter().filter(|(position, _)| unroutable.binary_search(position).is_ok()) {
-            basic_publish::return_unroutable(link, number, message);
+            basic_publish::return_unroutable(connection, number, message);
         }
         drop(memory);
-        link.send(number, TxCommitOk {});
-        link.settled(number, settled);
-        link.deliver_held(number);
+        connection.send(number, TxCommitOk {});
+        connection.settled(number, settled);
+        connection.deliver_held(number);
         Ok(())
     };
     if !has_publishes && settlements.is_empty() {
-        return answer(link, Ok(Committed::default()));
+        return answer(connection, Ok(Committed::default()));
     }
-    link.ask(number, link.session.commit(Transaction { publishes, settlements }), answer).await?;
-    if has_publishes && link.channels.is_busy(number) {
-        link.channel(number)?.publishing = true;
-        link.tell_alarm();
+    connection.ask(number, connection.session.commit(Transaction { publishes, settlements }), answer).await?;
+    if has_publishes && connection.channels.is_busy(number) {
+        connection.channel(number)?.publishing = true;
+        connection.tell_alarm();
     }
     Ok(())
 }

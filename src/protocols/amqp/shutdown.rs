@@ -1,4 +1,4 @@
-//! The broker stops: what is under way with a client comes to its end before the client is let go.
+//! Graceful shutdown: what is under way with a client comes to its end before the client is let go.
 //!
 //! Nothing is delivered any more by then. The client settles what it holds, which would come again otherwise; and it is told
 //! to publish no more, where it understands that, so that every publish has its confirm before the connection closes.
@@ -15,8 +15,8 @@ use tokio::{
 use crate::{
     channel::Channel,
     codec::ConnectionBlocked,
+    connection::Connection,
     fault::{Exception, Stop},
-    link::Link,
 };
 
 /// The longest that a client is waited for.
@@ -38,13 +38,13 @@ pub(crate) fn deadline() -> Pin<Box<Sleep>> {
 }
 
 /// What a client is told that is let go.
-pub(crate) fn farewell() -> Exception {
+pub(crate) fn exception() -> Exception {
     Exception::forced("shutdown")
 }
 
-impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
+impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Serves the client until it has nothing under way.
-    pub(crate) async fn leave(&mut self) -> Stop {
+    pub(crate) async fn shut_down_gracefully(&mut self) -> Stop {
         let mut told = !self.peer.blocked;
         loop {
             if let Err(stop) = self.serve_frames().await {
@@ -62,7 +62,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Link<'_, S, T> {
                 Ok(Err(stop)) => return stop,
                 Ok(Ok(())) => {}
                 Err(_) if self.has_waiting() || self.any(Channel::has_under_way) => {}
-                Err(_) => return farewell().into(),
+                Err(_) => return exception().into(),
             }
         }
     }

@@ -1,0 +1,189 @@
+//! A connection from its socket to its end.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use bytes::Buf;
+use ferrymq_core::{Broker, Work};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    sync::watch,
+    time::timeout,
+};
+
+use crate::{
+    Settings,
+    codec::{ConnectionClose, ConnectionCloseOk, FrameKind, MINIMUM_FRAME_BYTES},
+    connection::{Connection, Shutdown},
+    fault::{Exception, Stop},
+    handshake, shutdown,
+    wire::Wire,
+};
+
+/// How long a client may take to let go after it was told to.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Serves one client until one of the two closes the connection, or `shutdown` becomes true: then the client is told,
+/// and let go. What goes wrong is logged here.
+pub async fn serve<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
+    broker: B,
+    socket: T,
+    peer: SocketAddr,
+    settings: Arc<Settings>,
+    shutdown: watch::Receiver<bool>,
+) {
+    serve_watched(broker, socket, |_| false, peer, settings, shutdown).await;
+}
+
+/// The same, where `has_gone` says of the socket whether its other end has gone, though there may be something left to read.
+/// A client is not read from while much waits behind what it asked: it would not be noticed otherwise that it went.
+pub async fn serve_watched<B: Broker, T: AsyncRead + AsyncWrite + Unpin + Send>(
+    broker: B,
+    socket: T,
+    has_gone: fn(&T) -> bool,
+    peer: SocketAddr,
+    settings: Arc<Settings>,
+    shutdown: watch::Receiver<bool>,
+) {
+    let frame_max = settings.frame_max;
+    let mut wire = Wire::new(socket, has_gone);
+    let opened = {
+        // In a box, so that its memory is given back.
+        let handshake = Box::pin(handshake::run(&broker, &mut wire, peer, &settings, &shutdown));
+        let handshake = timeout(settings.handshake_timeout, handshake);
+        // Who is in the middle of it when the broker stops has time to come to where it is told so.
+        let let_go = async {
+            shutdown::begun(shutdown.clone()).await;
+            shutdown::deadline().await;
+        };
+        tokio::select! {
+            done = handshake => done.unwrap_or(Err(Stop::Silent)),
+            () = let_go => Err(Stop::Unwelcome),
+        }
+    };
+    let mut is_logged = true;
+    let ((mut wire, memory), stop, frame_max) = match opened {
+        Ok(opened) => {
+            tracing::debug!(%peer, user = %opened.peer.user, vhost = %opened.peer.virtual_host, "connection open");
+            wire.welcome(settings.memory_of_input.part_of(peer.ip()).share(Work::Reading));
+            let session = opened.session;
+            let shutdown: Shutdown = Box::pin(shutdown::begun(shutdown));
+            let mut connection = Connection::new(&session, wire, opened.peer, settings, opened.events, shutdown);
+            let stop = connection.serve().await;
+            if matches!(stop, Stop::Exception(_)) {
+                // A program that pauses while it is blocked would stay so on its next connection. This is written together
+                // with `connection.close`, so that there is hardly time to publish between the two.
+                connection.unblock();
+            }
+            // The session is dropped before the client is told that all is closed.
+            (connection.release(&stop), stop, frame_max)
+        }
+        Err(stop) => {
+            is_logged = settings.failed_handshakes.is_news(peer.ip(), &reason(&stop));
+            // Strangers have small frames until they are gone: nothing else of them is waited for.
+            ((wire, Some(settings.memory.share(Work::Reading))), stop, MINIMUM_FRAME_BYTES)
+        }
+    };
+    if is_logged {
+        log(peer, &stop);
+    }
+    // Nobody is told why who left so much unread that there is no memory for it.
+    if let Some(_memory) = memory {
+        // Whoever does not listen any more must not keep the connection.
+        let _ = timeout(CLOSE_TIMEOUT, close(&mut wire, stop, frame_max)).await;
+    }
+}
+
+async fn close<T: AsyncRead + AsyncWrite + Unpin>(wire: &mut Wire<T>, stop: Stop, frame_max: u32) -> Result<(), Stop> {
+    // Nothing is taken of the budget for a frame any more.
+    let left = wire.pass_over(frame_max);
+    match stop {
+        Stop::Exception(exception) => close_with(wire, exception, frame_max, left).await,
+        Stop::ClosedByClient => {
+            wire.output.method(0, ConnectionCloseOk {});
+            wire.flush().await?;
+            Ok(wire.shut_down().await?)
+        }
+        Stop::Unwelcome | Stop::CutShort => Ok(wire.shut_down().await?),
+        Stop::Gone | Stop::Silent | Stop::Stuck | Stop::Socket(_) => Ok(()),
+    }
+}
+
+/// Tells the client what it did wrong, and waits until it knows: a socket that is closed while the client still sends
+/// would take the message with it. So many bytes are `left` of a frame that is passed over.
+async fn close_with<T: AsyncRead + AsyncWrite + Unpin>(
+    wire: &mut Wire<T>,
+    exception: Exception,
+    frame_max: u32,
+    mut left: usize,
+) -> Result<(), Stop> {
+    let (class_id, method_id) = exception.method;
+    let reply_code = exception.code.number();
+    let close = ConnectionClose { reply_code, reply_text: exception.text().into(), class_id, method_id };
+    wire.output.method(0, close);
+    wire.flush().await?;
+    let mut is_answered = false;
+    loop {
+        while left > 0 {
+            wire.read().await?;
+            let came = left.min(wire.input().len());
+            wire.input().advance(came);
+            left -= came;
+        }
+        match wire.next_frame(frame_max) {
+            Ok(Some(frame)) if (frame.kind, frame.channel) == (FrameKind::Method, 0) => {
+                // Nothing is decoded, and one close answered: a stranger could have much work done with few bytes.
+                if frame.payload.starts_with(&ConnectionCloseOk::PREFIX) {
+                    break;
+                }
+                // Both closed at a time.
+                if frame.payload.starts_with(&ConnectionClose::PREFIX) && !is_answered {
+                    is_answered = true;
+                    wire.output.method(0, ConnectionCloseOk {});
+                    wire.flush().await?;
+                }
+            }
+            Ok(Some(_)) => {}
+            Ok(None) => {
+                left = wire.pass_over(frame_max);
+                if left == 0 {
+                    wire.read().await?;
+                }
+            }
+            // No frames any more: thrown away until the client lets go.
+            Err(_) => {
+                wire.input().clear();
+                wire.read().await?;
+            }
+        }
+    }
+    Ok(wire.shut_down().await?)
+}
+
+/// What tells one failed handshake from another.
+fn reason(stop: &Stop) -> String {
+    match stop {
+        Stop::Exception(exception) => exception.text(),
+        Stop::Socket(error) => error.to_string(),
+        other => format!("{other:?}"),
+    }
+}
+
+fn log(peer: SocketAddr, stop: &Stop) {
+    match stop {
+        Stop::Exception(exception) => tracing::info!(%peer, "closing a connection: {}", exception.text()),
+        Stop::ClosedByClient => tracing::debug!(%peer, "connection closed by its client"),
+        Stop::CutShort => tracing::warn!(
+            %peer,
+            "a client closed its connection, and what it sent before waited too long, as for a full disk: that is dropped, and \
+             the close is not answered"
+        ),
+        Stop::Gone => tracing::info!(%peer, "the client closed the socket without closing the connection"),
+        Stop::Unwelcome => tracing::info!(%peer, "the client was not let in"),
+        Stop::Silent => tracing::info!(%peer, "nothing was heard from the client for too long"),
+        Stop::Stuck => tracing::warn!(
+            %peer,
+            "closing a connection: its client does not read what it was sent, and others wait for the memory that this takes"
+        ),
+        Stop::Socket(error) => tracing::info!(%peer, %error, "the connection broke"),
+    }
+}
