@@ -1,6 +1,6 @@
 """Checks of a broker's conduct, each a function that is given a `Broker`; a module of them ends with `run()`.
 
-Every sentence of a refusal that is expected here was first heard from RabbitMQ 4.0.5.
+Every sentence of a refusal that is expected here was first heard from RabbitMQ 4.0.5 or 4.3.6.
 """
 
 import contextlib
@@ -16,12 +16,21 @@ from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker
 from program import Wrong, broker_uri, expect, must_end
 
 CHECKS = []
+FERRYMQ_ONLY = set()
+
+QUORUM = {"x-queue-type": "quorum"}
 
 
 def check(function):
     """Marks a function as a check; its docstring is what it shows."""
     CHECKS.append(function)
     return function
+
+
+def ferrymq_only(function):
+    """Marks a check of something that RabbitMQ does not do. Against another broker it is skipped."""
+    FERRYMQ_ONLY.add(function)
+    return check(function)
 
 
 def run(within_seconds=120):
@@ -35,6 +44,9 @@ def run(within_seconds=120):
         started = time.monotonic()
         try:
             with Broker(uri) as broker:
+                if function in FERRYMQ_ONLY and not broker.is_ferrymq():
+                    print(f"skipped {function.__name__}: only FerryMQ does this", flush=True)
+                    continue
                 function(broker)
         except Wrong as wrong:
             failed += 1
@@ -90,6 +102,15 @@ class Broker:
         """A channel on a connection of its own."""
         return self.connect().channel()
 
+    def confirming(self):
+        """Returns a channel on a connection of its own, on which each publish waits for its confirm."""
+        channel = self.channel()
+        channel.confirm_delivery()
+        return channel
+
+    def is_ferrymq(self):
+        return self.connect()._impl.server_properties.get("product_name") == "FerryMQ"
+
     def name(self, what):
         """A name that nobody else uses."""
         return f"{what}-{uuid.uuid4().hex[:12]}"
@@ -101,6 +122,17 @@ class Broker:
         channel.queue_declare(name, **attributes)
         self.queues.append(name)
         return name
+
+    def bound_queue(self, channel, exchange, key="", arguments=None):
+        """Declares a queue, binds it with this key and these arguments, and returns its name."""
+        name = self.queue(channel)
+        channel.queue_bind(name, exchange, key, arguments)
+        return name
+
+    def queue_with_dead_letters(self, channel, arguments=None):
+        """Declares a queue with these arguments and one for its dead letters, and returns both names."""
+        dead = self.queue(channel, "dead")
+        return self.queue(channel, arguments=dead_letters_to(dead) | (arguments or {})), dead
 
     def exchange(self, channel, kind, **attributes):
         """Declares an exchange under a new name, which it gives."""
@@ -151,6 +183,42 @@ def until(connection, condition, what, seconds=10):
         connection.process_data_events(time_limit=0.05)
 
 
+def dead_letters_to(queue):
+    """Returns the arguments that send dead letters straight to a queue."""
+    return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+
+
+def put(channel, queue, *bodies, **properties):
+    """Publishes messages with these properties straight to a queue."""
+    for body in bodies:
+        channel.basic_publish("", queue, body, pika.BasicProperties(**properties))
+
+
+def ready(channel, queue):
+    """Returns how many messages are ready in a queue."""
+    return channel.queue_declare(queue, passive=True).method.message_count
+
+
+def get_one(channel, queue, auto_ack=False):
+    """Waits for the next message of a queue, and returns its method, properties and body."""
+    got = []
+
+    def came():
+        got[:] = channel.basic_get(queue, auto_ack=auto_ack)
+        return got[0] is not None
+
+    until(channel.connection, came, f"a message in {queue}")
+    return got
+
+
+def let_time_pass(broker, milliseconds):
+    """Returns when the broker has expired a message after so long, so its timers have run up to then."""
+    channel = broker.confirming()
+    queue, dead = broker.queue_with_dead_letters(channel, {"x-message-ttl": milliseconds})
+    put(channel, queue, b"timer")
+    get_one(channel, dead, auto_ack=True)
+
+
 def get_all(channel, queue):
     """Takes all that is ready in a queue, acknowledged."""
     bodies = []
@@ -182,6 +250,11 @@ def channel_refused(code, sentence):
         expect((closed.reply_code, closed.reply_text), (code, sentence), "why the channel was closed")
     else:
         raise Wrong(f"the channel should have been closed with {code} {sentence!r}, but nothing was refused")
+
+
+def precondition_failed(sentence):
+    """What is done within must close the channel with 406 and this sentence."""
+    return channel_refused(406, f"PRECONDITION_FAILED - {sentence}")
 
 
 @contextlib.contextmanager
