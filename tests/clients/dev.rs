@@ -18,7 +18,7 @@ use ferrymq_admin_api::Configuration;
 use tempfile::TempDir;
 
 /// How long anything that dev is waited for may take, on a machine that does other things too.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Ports that a dev of up to ten brokers and two listeners takes.
 const BLOCK: u16 = 40;
@@ -110,14 +110,14 @@ impl Home {
         dev
     }
 
-    /// The configuration of its first broker.
-    fn configuration(&self) -> PathBuf {
-        self.folder.path().join("data/shop/shop-0.json")
+    /// Returns the configuration file of a broker.
+    pub(crate) fn configuration(&self, ordinal: u16) -> PathBuf {
+        self.folder.path().join(format!("data/shop/shop-{ordinal}.json"))
     }
 
     /// Runs a `ferrymq broker` on the data of its first broker, with other ports. What that prints is its log.
     pub(crate) fn start_broker(&self) -> Dev {
-        let first: Configuration = serde_json::from_slice(&fs::read(self.configuration()).unwrap()).unwrap();
+        let first: Configuration = serde_json::from_slice(&fs::read(self.configuration(0)).unwrap()).unwrap();
         let anywhere = || "127.0.0.1:0".to_owned();
         let configuration = Configuration {
             link_listen: anywhere(),
@@ -136,7 +136,7 @@ impl Home {
 
     /// What `ferrymq ctl` says of its first broker.
     pub(crate) fn ctl(&self, command: &str) -> String {
-        let config = self.configuration();
+        let config = self.configuration(0);
         let output = Command::new(binary()).args(["ctl", "--config"]).arg(config).arg(command).output().unwrap();
         let told = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "ctl {command}: {told}{}", String::from_utf8_lossy(&output.stderr));

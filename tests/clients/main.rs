@@ -2,16 +2,24 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `programs.rs` | installs and runs the client programs in `python/` and `java/` |
+//! | `programs.rs` | installs and runs the client programs in `python/`, `java/`, `node/` and `go/` |
 //! | `dev.rs` | a `ferrymq dev` that runs |
-//! | `main.rs` | the tests: each program; a file saved, broken and mended; stop and start |
+//! | `failover.rs` | three broker processes, of which the leader can be killed |
+//! | `features.rs` | tests of queue rules, routing, transactions and limits, and the tests of amqp091-go |
+//! | `frameworks.rs` | tests of each framework and of the shop: on one broker, on three, through a change of leader |
+//! | `with_lapin.rs` | the client program in Rust |
+//! | `main.rs` | the other tests: each program; a file saved, broken and mended; stop and start |
 //!
 //! The binary is the one that was built with the tests, or the one that `FERRYMQ_BIN` names.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
 mod dev;
+mod failover;
+mod features;
+mod frameworks;
 mod programs;
+mod with_lapin;
 
 use std::{
     net::TcpListener,

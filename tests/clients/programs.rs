@@ -6,17 +6,77 @@
 use std::{
     env, fs,
     fs::File,
-    io,
+    io::{self, BufRead, BufReader},
     path::{self, Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
-/// The programs in Python, each a check of something else.
-pub(crate) const PYTHON: [&str; 7] =
-    ["hello", "services", "publishing", "consuming", "declaring", "connecting", "streams"];
+/// A client program.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Program<'a> {
+    /// A file in `python/`, without its extension.
+    Python(&'a str),
+    /// A class in `java/`.
+    Java(&'a str),
+    /// A file in `node/`, without its extension.
+    Node(&'a str),
+    /// A folder in `go/`.
+    Go(&'a str),
+}
 
-/// The programs in Java, by class.
-pub(crate) const JAVA: [&str; 1] = ["shop.Invoices"];
+impl Program<'_> {
+    /// Runs the program, and returns what it printed. When it prints `<midway>`, it waits until `midway` has returned.
+    ///
+    /// # Errors
+    ///
+    /// What it printed, where it ended with anything but success.
+    pub(crate) fn run(self, arguments: &[&str], midway: &mut dyn FnMut()) -> Result<String, String> {
+        let told = |error: io::Error| format!("{self:?} cannot be run: {error}");
+        let (output, writer) = io::pipe().map_err(told)?;
+        let mut command = self.command()?;
+        command.args(arguments).stdin(Stdio::piped()).stdout(writer.try_clone().map_err(told)?).stderr(writer);
+        let mut child = command.spawn().map_err(told)?;
+        // The output ends only when our copies of the writer are closed too.
+        drop(command);
+        let mut printed = String::new();
+        for line in BufReader::new(output).split(b'\n').map_while(Result::ok) {
+            let line = String::from_utf8_lossy(&line);
+            // Its children write to the same pipe, also within a line.
+            if line.contains("<midway>") {
+                midway();
+                drop(child.stdin.take());
+            }
+            printed.extend([&line, "\n"]);
+        }
+        let status = child.wait().map_err(told)?;
+        if status.success() { Ok(printed) } else { Err(format!("{self:?} ended with {status}:\n{printed}")) }
+    }
+
+    /// Installs what the program needs, and returns the command that starts it.
+    fn command(self) -> Result<Command, String> {
+        let mut command;
+        match self {
+            Self::Python(name) => {
+                command = Command::new(environment()?);
+                command.arg("-B").arg(here().join(format!("python/{name}.py")));
+            }
+            Self::Java(class) => {
+                command = Command::new("java");
+                // The programs end before the optimising compiler would pay off.
+                command.args(["-XX:TieredStopAtLevel=1", "-cp", &classes()?, class]);
+            }
+            Self::Node(name) => {
+                command = Command::new("node");
+                command.env("NODE_PATH", node_modules()?).arg(here().join(format!("node/{name}.js")));
+            }
+            Self::Go(name) => {
+                command = Command::new(go_binaries()?.join(name));
+                command.current_dir(here().join("go"));
+            }
+        }
+        Ok(command)
+    }
+}
 
 /// Runs a program in Python against the broker at this URI; gives what it printed.
 ///
@@ -24,9 +84,7 @@ pub(crate) const JAVA: [&str; 1] = ["shop.Invoices"];
 ///
 /// What it printed, where it ended with anything but success.
 pub(crate) fn python(program: &str, arguments: &[&str]) -> Result<String, String> {
-    let interpreter = environment()?;
-    let script = here().join("python").join(format!("{program}.py"));
-    run(Command::new(interpreter).arg("-B").arg(script).args(arguments))
+    run(Program::Python(program).command()?.args(arguments))
 }
 
 /// Runs a program in Java against the broker at this URI; gives what it printed.
@@ -35,8 +93,7 @@ pub(crate) fn python(program: &str, arguments: &[&str]) -> Result<String, String
 ///
 /// What it printed, where it ended with anything but success.
 pub(crate) fn java(class: &str, arguments: &[&str]) -> Result<String, String> {
-    let classes = classes()?;
-    run(Command::new("java").arg("-cp").arg(classes).arg(class).args(arguments))
+    run(Program::Java(class).command()?.args(arguments))
 }
 
 fn here() -> PathBuf {
@@ -46,7 +103,7 @@ fn here() -> PathBuf {
 /// The interpreter of a virtual environment that has what `requirements.txt` names.
 fn environment() -> Result<PathBuf, String> {
     let requirements = here().join("python/requirements.txt");
-    let root = installed("python", &[&requirements], |root| {
+    let root = installed("python", &["requirements.txt"], |root| {
         let make = || run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(root));
         make().or_else(|_| debian(&["python3", "python3-venv"]).and_then(|()| make()))?;
         let pip = root.join("bin/pip");
@@ -59,8 +116,8 @@ fn environment() -> Result<PathBuf, String> {
 /// The class path of the programs in Java, compiled.
 fn classes() -> Result<String, String> {
     let project = here().join("java");
-    let source = project.join("src/main/java/shop/Invoices.java");
-    let root = installed("java", &[&project.join("pom.xml"), &source], |root| {
+    let inputs = ["pom.xml", "src/main/java/shop/Invoices.java", "src/main/java/shop/WithSpring.java"];
+    let root = installed("java", &inputs, |root| {
         let build = || {
             let mut maven = Command::new("mvn");
             maven.args(["--batch-mode", "--quiet", "--file"]).arg(project.join("pom.xml"));
@@ -80,16 +137,46 @@ fn classes() -> Result<String, String> {
     Ok(format!("{}:{}", root.join("classes").display(), dependencies.trim()))
 }
 
-/// A folder in the cache for these inputs as they are now, filled by `install` where it is not complete.
+/// Returns the folder with the packages that `package-lock.json` names.
+fn node_modules() -> Result<PathBuf, String> {
+    let inputs = ["package.json", "package-lock.json"];
+    let needed =
+        |program: &str| run(Command::new(program).arg("--version")).map(drop).or_else(|_| debian(&["nodejs", "npm"]));
+    needed("node")?;
+    let root = installed("node", &inputs, |root| {
+        needed("npm")?;
+        for input in inputs {
+            fs::copy(here().join("node").join(input), root.join(input))
+                .map_err(|error| format!("cannot copy {input} to {}: {error}", root.display()))?;
+        }
+        run(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(root)).map(drop)
+    })?;
+    Ok(root.join("node_modules"))
+}
+
+/// Returns the folder with the programs in Go and the tests of amqp091-go, compiled.
+fn go_binaries() -> Result<PathBuf, String> {
+    installed("go", &["go.mod", "suite/main.go", "suite/relay.go", "watermill/main.go"], |root| {
+        let go = |arguments: &[&str], output: &Path, package: &str| {
+            run(Command::new("go").args(arguments).arg("-o").arg(output).arg(package).current_dir(here().join("go")))
+        };
+        go(&["build", "-buildvcs=false"], root, "./...")?;
+        let tests = ["test", "-c", "-vet=off", "-tags=integration"];
+        go(&tests, &root.join("amqp091.test"), "github.com/rabbitmq/amqp091-go").map(drop)
+    })
+}
+
+/// A folder in the cache for these files of the folder `what` as they are now, filled by `install` where it is not complete.
 fn installed(
     what: &str,
-    inputs: &[&Path],
+    inputs: &[&str],
     install: impl FnOnce(&Path) -> Result<(), String>,
 ) -> Result<PathBuf, String> {
     let told = |error: io::Error| format!("the cache {} cannot be used: {error}", cache().display());
     let mut hash = 0xcbf2_9ce4_8422_2325u64;
     for input in inputs {
-        for byte in fs::read(input).map_err(|error| format!("cannot read {}: {error}", input.display()))? {
+        let input = here().join(what).join(input);
+        for byte in fs::read(&input).map_err(|error| format!("cannot read {}: {error}", input.display()))? {
             // FNV-1a: it only has to tell one version of the inputs from the next.
             hash = (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         }

@@ -1,8 +1,10 @@
 """What every program here needs: the broker's address, a deadline, and a sentence when something is wrong."""
 
 import os
+import subprocess
 import sys
 import threading
+import time
 
 
 class Wrong(AssertionError):
@@ -33,6 +35,27 @@ def must_end(within_seconds):
     timer = threading.Timer(within_seconds, end)
     timer.daemon = True
     timer.start()
+
+
+def wait_until(condition, what, seconds=40):
+    """Waits until another thread or process has made a condition true."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() > deadline:
+            raise Wrong(f"waited {seconds} s in vain for {what}")
+        time.sleep(0.02)
+
+
+def midway():
+    """Says that work is in flight, and waits for a line or the end of the input: the test may kill a broker now."""
+    print("<midway>", flush=True)
+    sys.stdin.readline()
+
+
+def spawn(*arguments):
+    """Starts another Python, which ends with this one, however this one ends."""
+    command = ["setpriv", "--pdeathsig", "KILL", sys.executable, "-B", *arguments]
+    return subprocess.Popen(command, stdin=subprocess.DEVNULL)
 
 
 def _say(kind, value, traceback):
