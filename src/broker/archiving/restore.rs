@@ -234,7 +234,9 @@ impl Backups {
         }
         if cut.is_some() && !lacks_rest {
             let taken = match Replay::open(archive, &ShardSource { upto: source.upto, ..from }).await {
-                Ok(replay) => self.restore_log(replica, &replay, only_published, progress).await,
+                Ok(replay) => {
+                    self.restore_log(replica, &replay, |entry| only_published(entry, |_, _| true), progress).await
+                }
                 Err(error) => Err(error.into()),
             };
             lacks_rest = taken.is_err();

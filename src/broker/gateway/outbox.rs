@@ -16,7 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use ferrymq_queue::{CommandWriter, Request};
+use ferrymq_queue::{CommandWriter, RESULT_WINDOW, Request};
 use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
@@ -24,8 +24,6 @@ use tokio::{
 
 use super::waiter::{Waiter, Waiters};
 
-/// Requests on their way at a time.
-const UNDER_WAY: usize = 4;
 /// Bytes of commands in a request; one command that is bigger has its own.
 const REQUEST_BYTES: usize = 1 << 20;
 /// Messages that a request settles, or little more: nobody else gets at the shard while it takes effect.
@@ -283,7 +281,8 @@ impl Outbox {
     }
 
     fn send_gathered(&self, state: &mut State, by: &impl Submit) {
-        while state.sent.len() < UNDER_WAY {
+        // Counted from the oldest without an answer: the shard must still know its results when it is sent again.
+        while state.sent.front().is_none_or(|oldest| state.last + 1 < oldest.sequence + RESULT_WINDOW) {
             let Some((commands, waiters)) = state.next() else { return };
             state.last += 1;
             by.submit(self.shard, self.request(state.run, state.last, &commands));

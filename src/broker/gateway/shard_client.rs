@@ -97,7 +97,7 @@ impl ShardClient {
                 Outcome::Missed { .. } if ferrymq_replication::simulation::Flaw::ConfirmIntoDeleted.is_set() => {
                     Vec::new()
                 }
-                Outcome::Missed { queues } => queues,
+                Outcome::Missed { queues } | Outcome::Answered { missed: queues, .. } => queues,
                 Outcome::OutOfOrder { expected } => {
                     outbox.wanted(self.as_ref(), expected);
                     continue;

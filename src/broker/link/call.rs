@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::LogPosition;
-use ferrymq_queue::{ConsumerKey, Outcome, QueueId, Request, Unsettled, Window};
+use ferrymq_queue::{CommandResult, ConsumerKey, Outcome, QueueId, Request, Unsettled, Window};
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -319,6 +319,8 @@ pub(crate) enum Notice {
     Holds { shard: u32, term: u64, held: Vec<HeldBy> },
     /// Nothing of your run takes effect: a later one is known.
     Earlier { shard: u32, run: u64, than: u64 },
+    /// A request of your run took effect, and commands of it have results. From level 9 on.
+    Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult> },
 }
 
 impl Notice {
@@ -330,6 +332,9 @@ impl Notice {
                 Outcome::Applied => plain.push((sequence, None)),
                 Outcome::OutOfOrder { expected } => plain.push((sequence, Some(expected))),
                 Outcome::Missed { queues } => notices.push(Self::Missed { shard, run, sequence, queues }),
+                Outcome::Answered { missed, results } => {
+                    notices.push(Self::Answered { shard, run, sequence, missed, results });
+                }
                 Outcome::Earlier { than } => notices.push(Self::Earlier { shard, run, than }),
             }
         }

@@ -138,6 +138,9 @@ impl Parts {
             Notice::Missed { shard, run, sequence, queues } => {
                 self.shards.on_outcomes(shard, run, vec![(sequence, Outcome::Missed { queues })]);
             }
+            Notice::Answered { shard, run, sequence, missed, results } => {
+                self.shards.on_outcomes(shard, run, vec![(sequence, Outcome::Answered { missed, results })]);
+            }
             Notice::Earlier { shard, run, than } => {
                 self.shards.on_outcomes(shard, run, vec![(0, Outcome::Earlier { than })])
             }

@@ -187,7 +187,11 @@ impl LeaderState {
         let mut touched: Vec<QueueId> = Vec::new();
         for effect in effects {
             let queue = match *effect {
-                Effect::Enqueued { queue, .. } => queue,
+                Effect::Enqueued { queue, .. } | Effect::Configured { queue } => queue,
+                Effect::Unlocked { queue, message } => {
+                    self.let_go(queue, |dispatcher| dispatcher.unlocked(message));
+                    queue
+                }
                 Effect::Removed { queue, first, count } => {
                     let messages = first..first + u64::from(count);
                     self.let_go(queue, |dispatcher| messages.for_each(|message| dispatcher.removed(message)));

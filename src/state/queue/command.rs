@@ -7,7 +7,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ferrymq_core::Message;
 use ferrymq_wire::{Malformed, Reader, Write};
 
-use crate::{Numbers, QueueId, Unsettled, message, opened::Commands};
+use crate::{
+    Numbers, Publish, QueueId, Target, Unsettled, message, operation::Operation, publish::encode_targets,
+    values::write_value,
+};
 
 const ENQUEUE: u8 = 1;
 const ACCEPT: u8 = 2;
@@ -26,8 +29,10 @@ const RENEW: u8 = 12;
 const PASSING_IN: u8 = 13;
 /// From level 5 on.
 const SKIP: u8 = 14;
-/// The last that this version knows. Whoever writes a new one asks for the cluster's level first.
-const LAST: u8 = SKIP;
+/// From level 9 on.
+const PUT: u8 = 15;
+/// From level 9 on, and the last that this version knows. Whoever writes a new one asks for the cluster's level first.
+const OPERATION: u8 = 16;
 
 /// Commands of one node for one shard. A node numbers its requests to a shard, so that one that is sent again after a
 /// change of leader takes effect once, and none takes effect before an earlier one.
@@ -70,82 +75,13 @@ pub struct DeleteIf {
     pub term: Option<u64>,
 }
 
-/// What became of a request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// It took effect, now or earlier.
-    Applied,
-    /// It took effect, now or earlier, but for messages for these queues, which are gone. Where the request came again, the
-    /// messages may have been there before their queue went.
-    Missed {
-        /// The queues.
-        queues: Vec<QueueId>,
-    },
-    /// It came before its time: this one is wanted first.
-    OutOfOrder {
-        /// The sequence that is wanted.
-        expected: u64,
-    },
-    /// A later run of its node is known: it has no effect, now or later.
-    Earlier {
-        /// That run.
-        than: u64,
-    },
-}
-
-pub(crate) fn encode_outcomes(outcomes: &[Outcome]) -> Bytes {
-    let mut out = BytesMut::with_capacity(outcomes.len() * 9);
-    for outcome in outcomes {
-        match outcome {
-            Outcome::Applied => out.write_u8(0),
-            Outcome::OutOfOrder { expected } => {
-                out.write_u8(1);
-                out.write_u64(*expected);
-            }
-            Outcome::Missed { queues } => {
-                out.write_u8(2);
-                out.write_u32(u32::try_from(queues.len()).unwrap_or(u32::MAX));
-                queues.iter().for_each(|queue| out.write_u64(queue.get()));
-            }
-            Outcome::Earlier { than } => {
-                out.write_u8(3);
-                out.write_u64(*than);
-            }
-        }
-    }
-    out.freeze()
-}
-
-/// The outcomes of an entry's requests, in their order, from what its application answered.
-///
-/// # Errors
-///
-/// [`Malformed`] where it is no such answer.
-pub fn decode_outcomes(reply: Bytes) -> Result<Vec<Outcome>, Malformed> {
-    let mut from = Reader::new(reply);
-    let mut outcomes = Vec::new();
-    while !from.is_empty() {
-        outcomes.push(match from.u8("outcome")? {
-            0 => Outcome::Applied,
-            1 => Outcome::OutOfOrder { expected: from.u64("expected")? },
-            2 => {
-                let queues = (0..from.u32("queues")?).map(|_| queue_id(&mut from)).collect::<Result<_, _>>()?;
-                Outcome::Missed { queues }
-            }
-            3 => Outcome::Earlier { than: from.u64("run")? },
-            value => return Err(Malformed::Unknown { field: "outcome", value: value.into() }),
-        });
-    }
-    Ok(outcomes)
-}
-
-fn queue_id(from: &mut Reader) -> Result<QueueId, Malformed> {
+pub(crate) fn queue_id(from: &mut Reader) -> Result<QueueId, Malformed> {
     QueueId::new(from.u64("queue")?).ok_or(Malformed::Unknown { field: "queue", value: 0 })
 }
 
 /// One command, as it is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Command {
+pub(crate) enum Command {
     /// A message for a queue, which is made where it is not there yet. Into one that is gone nothing comes.
     Enqueue {
         /// The queue.
@@ -235,6 +171,10 @@ pub enum Command {
         /// The last number that is left out; it is brought into [`SKIPPED_TO`](crate::SKIPPED_TO).
         upto: u64,
     },
+    /// A message for several queues, each of which may refuse it.
+    Put(Publish),
+    /// Any other command of level 9, and the messages that it carries.
+    Operation { operation: Box<Operation>, publishes: Vec<Publish> },
     /// A newer version wrote this, and whatever follows it.
     Unknown,
 }
@@ -242,9 +182,10 @@ pub enum Command {
 impl Command {
     pub(crate) fn decode(from: &mut Reader) -> Result<Self, Malformed> {
         let kind = from.u8("command")?;
-        if kind > LAST {
-            *from = Reader::new(Bytes::new());
-            return Ok(Self::Unknown);
+        match kind {
+            ..=SKIP => {}
+            PUT => return Publish::decode(from).map(Self::Put),
+            _ => return Self::decode_operation(kind, from),
         }
         let queue = queue_id(from)?;
         Ok(match kind {
@@ -272,6 +213,28 @@ impl Command {
             value => return Err(Malformed::Unknown { field: "command", value: value.into() }),
         })
     }
+
+    fn decode_operation(kind: u8, from: &mut Reader) -> Result<Self, Malformed> {
+        // One that cannot be read has a variant or an attribute of a newer version.
+        if kind == OPERATION
+            && let Ok(operation) = postcard::from_bytes(&from.bytes("operation")?)
+        {
+            let publishes = (0..from.u32("publishes")?).map(|_| Publish::decode(from)).collect::<Result<_, _>>()?;
+            return Ok(Self::Operation { operation, publishes });
+        }
+        *from = Reader::new(Bytes::new());
+        Ok(Self::Unknown)
+    }
+
+    /// Returns the queues of a client's publish outside of a transaction.
+    pub(crate) fn published_to(&self) -> impl Iterator<Item = QueueId> {
+        let (one, several): (_, &[Target]) = match self {
+            Self::Enqueue { queue, .. } => (Some(*queue), &[]),
+            Self::Put(publish) => (None, &publish.targets),
+            _ => (None, &[]),
+        };
+        one.into_iter().chain(several.iter().map(|target| target.queue))
+    }
 }
 
 /// Puts the head of a request of which only messages are left, without the length of its commands; gives where that is to
@@ -290,36 +253,18 @@ pub(crate) fn encode_enqueue(queue: QueueId, message: &[u8], out: &mut BytesMut)
     out.write_bytes(message);
 }
 
-/// An entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests keep
-/// their numbers, so the same ones take effect, and its messages get the numbers that they got.
-#[must_use]
-pub fn only_published(entry: Bytes) -> Bytes {
-    let mut out = BytesMut::with_capacity(entry.len());
-    let mut from = Reader::new(entry.clone());
-    while let Ok(request) = decode_request(&mut from) {
-        let mut kept = CommandWriter::default();
-        for command in Commands(Reader::new(request.commands.clone())) {
-            match command {
-                Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
-                Command::Create { queue } => kept.create(queue),
-                Command::Skip { queue, upto } => kept.skip(queue, upto),
-                // Else an auto-delete queue would go with what came for its new consumer.
-                Command::Renew { queue, term } => kept.renew(queue, term),
-                // Whoever applies it stops there.
-                Command::Unknown => return entry,
-                Command::Accept { .. }
-                | Command::Requeue { .. }
-                | Command::Discard { .. }
-                | Command::Delete { .. }
-                | Command::Passing { .. }
-                | Command::AllMade { .. }
-                | Command::Purge { .. }
-                | Command::Trim { .. } => {}
-            }
-        }
-        encode_request(&Request { commands: kept.take(), ..request }, &mut out);
-    }
-    out.freeze()
+/// Puts a message, encoded already, for several queues.
+pub(crate) fn encode_put(publish: &Publish, out: &mut BytesMut) {
+    out.write_u8(PUT);
+    publish.encode(out);
+}
+
+pub(crate) fn encode_operation(operation: &Operation, publishes: &[Publish], out: &mut BytesMut) {
+    out.write_u8(OPERATION);
+    write_value(operation, out);
+    out.write_u32(u32::try_from(publishes.len()).unwrap_or(u32::MAX));
+    out.reserve(publishes.iter().map(Publish::size).sum());
+    publishes.iter().for_each(|publish| publish.encode(out));
 }
 
 /// A writer does not keep the buffer from which more than so many bytes were taken at once.
@@ -328,15 +273,31 @@ const LARGE_BYTES: usize = 1 << 20;
 /// Puts commands one after the other into a request's bytes.
 #[derive(Debug, Default)]
 pub struct CommandWriter {
-    out: BytesMut,
-    settled: usize,
+    pub(crate) out: BytesMut,
+    pub(crate) settled: usize,
 }
 
 impl CommandWriter {
-    /// A message for a queue.
+    /// A message for a queue, which never refuses it. Its annotations count only where the queue has rules already.
     pub fn enqueue(&mut self, queue: QueueId, message: &Message) {
         self.out.reserve(message.size() + 32);
         self.head(ENQUEUE, queue);
+        self.message(message);
+    }
+
+    /// A message for several queues, stored once. Its annotations count, and a full queue may refuse it. From level 9 on.
+    pub fn put(&mut self, targets: &[Target], message: &Message) {
+        self.out.reserve(message.size() + 32 + 9 * targets.len());
+        self.out.write_u8(PUT);
+        encode_targets(targets, &mut self.out);
+        self.message(message);
+    }
+
+    pub(crate) fn operation(&mut self, operation: &Operation, publishes: &[Publish]) {
+        encode_operation(operation, publishes, &mut self.out);
+    }
+
+    fn message(&mut self, message: &Message) {
         let length_at = self.out.len();
         self.out.put_u32_le(0);
         message::encode(message, &mut self.out);
@@ -484,95 +445,4 @@ impl CommandWriter {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_are_read_as_they_were_written() {
-        let queue = QueueId::new(5).unwrap();
-        let mut writer = CommandWriter::default();
-        writer.create(queue);
-        writer.accept(queue, &[1, 2, 3]);
-        writer.requeue(queue, 1, &[Unsettled { message: 4, returns: 2 }]);
-        writer.take_back(queue, 3, &[Unsettled { message: 5, returns: 0 }], 8);
-        writer.purge(queue, 9, &[4, 6]);
-        writer.trim(queue, 7);
-        writer.delete(queue);
-        writer.delete_if(queue, DeleteIf { empty: true, term: Some(4) });
-        writer.passing(queue);
-        writer.passing_in(queue, 3);
-        writer.renew(queue, 6);
-        writer.all_made(queue);
-        let mut from = Reader::new(writer.take());
-        assert_eq!(Command::decode(&mut from), Ok(Command::Create { queue }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Accept { queue, messages: Numbers::of(&[1, 2, 3]) }));
-        assert_eq!(
-            Command::decode(&mut from),
-            Ok(Command::Requeue { queue, node: 1, returns: 2, term: None, messages: Numbers::of(&[4]) })
-        );
-        assert_eq!(
-            Command::decode(&mut from),
-            Ok(Command::Requeue { queue, node: 3, returns: 0, term: Some(8), messages: Numbers::of(&[5]) })
-        );
-        let purge = Command::Purge { queue, upto: 9, except: Numbers::of(&[4, 6]) };
-        assert_eq!(Command::decode(&mut from), Ok(purge));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Trim { queue, upto: 7 }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Delete { queue, only: DeleteIf::default() }));
-        let only = DeleteIf { empty: true, term: Some(4) };
-        assert_eq!(Command::decode(&mut from), Ok(Command::Delete { queue, only }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue, term: None }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Passing { queue, term: Some(3) }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::Renew { queue, term: 6 }));
-        assert_eq!(Command::decode(&mut from), Ok(Command::AllMade { upto: queue }));
-        assert!(from.is_empty());
-    }
-
-    #[test]
-    fn what_is_published_is_left_of_an_entry_in_requests_of_the_same_numbers() {
-        let queue = QueueId::MIN;
-        let entry = |removes: bool| {
-            let (mut writer, mut out) = (CommandWriter::default(), BytesMut::new());
-            for sequence in 1..=2 {
-                if removes {
-                    writer.accept(queue, &[1]);
-                    writer.trim(queue, 7);
-                    writer.delete(queue);
-                }
-                if sequence == 2 {
-                    writer.skip(queue, 9);
-                    writer.renew(queue, 2);
-                    encode_enqueue(queue, b"message", &mut writer.out);
-                }
-                encode_request(&Request { node: 3, session: 4, sequence, commands: writer.take() }, &mut out);
-            }
-            out.freeze()
-        };
-        assert_eq!(only_published(entry(true)), entry(false));
-    }
-
-    #[test]
-    fn outcomes_are_read_as_they_were_written() {
-        let missed = Outcome::Missed { queues: vec![QueueId::MIN, QueueId::MAX] };
-        let earlier = Outcome::Earlier { than: 9 };
-        let outcomes = [Outcome::Applied, Outcome::OutOfOrder { expected: 7 }, missed, earlier, Outcome::Applied];
-        assert_eq!(decode_outcomes(encode_outcomes(&outcomes)), Ok(outcomes.to_vec()));
-    }
-
-    #[test]
-    fn a_writer_keeps_its_buffer_unless_a_large_command_was_taken() {
-        for (first, rest, is_kept) in [
-            (1024, 0, true),
-            (2 * LARGE_BYTES, 0, false),
-            (2 * LARGE_BYTES, 9, false),
-            (2 * LARGE_BYTES, 2 * LARGE_BYTES, true),
-        ] {
-            let mut writer = CommandWriter::default();
-            writer.out.put_bytes(1, first);
-            writer.out.put_bytes(2, rest);
-            let taken = writer.take_first(first);
-            assert_eq!((taken.len(), !taken.is_unique()), (first, is_kept));
-            assert_eq!(writer.take(), vec![2_u8; rest]);
-            assert_eq!(!taken.is_unique(), first < LARGE_BYTES);
-        }
-    }
-}
+mod tests;

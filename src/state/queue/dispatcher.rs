@@ -5,7 +5,11 @@
 //! that ends (settled, returned, purged), it ends in `Dispatcher::let_go`.
 
 mod consumers;
+mod cursor;
 mod returned;
+mod rules;
+mod selection;
+mod single_active;
 
 use std::{
     cmp::Reverse,
@@ -14,8 +18,8 @@ use std::{
 
 use bytes::Bytes;
 
-pub use self::consumers::Consumer;
-use self::{consumers::Attached, returned::Returned};
+use self::{consumers::Attached, returned::Returned, selection::Selection};
+pub use self::{consumers::Consumer, selection::Enforcement};
 use crate::{ConsumerKey, Location, Queue, Unsettled, unsettled::UnsettledMessages};
 
 /// Holds what is not to be handed out.
@@ -62,6 +66,13 @@ pub struct Dispatcher {
     has_come_back: bool,
     /// The last turn that was given to a consumer.
     turn: u64,
+    /// Takes the place of the cursor once the queue has rules.
+    selection: Option<Box<Selection>>,
+    /// Milliseconds since 1970.
+    now: u64,
+    /// The single active consumer, also where it has left and no other has taken over yet; and when one does at the latest.
+    active: Option<ConsumerKey>,
+    takeover: Option<u64>,
 }
 
 impl Dispatcher {
@@ -75,8 +86,12 @@ impl Dispatcher {
         }
         self.holdings.confirm(holding, key);
         let is_back = given_back && queue.returns(holding.message) != holding.returns;
-        if queue.contains(holding.message) && !is_back && !self.holdings.has(holding.message) {
-            self.hold(holding, key);
+        if queue.contains(holding.message)
+            && !is_back
+            && !self.holdings.has(holding.message)
+            && !self.is_hidden(holding.message)
+        {
+            self.hold_in(queue, holding, key);
         }
     }
 
@@ -91,17 +106,24 @@ impl Dispatcher {
         if std::mem::take(&mut self.has_moved) {
             self.wake();
         }
-        while let Some(to) = self.with_room.first_key_value().map(|(_, key)| *key) {
-            let (number, place) = self.next_ready(queue)?;
+        self.follow_rules(queue);
+        if queue.rules().is_some_and(|rules| rules.attributes.single_active_consumer == Some(true)) {
+            self.elect()?;
+        } else {
+            (self.active, self.takeover) = (None, None);
+        }
+        while let Some(to) = self.next_consumer() {
+            let (number, place) = self.next_ready(queue, true)?;
             let holding = queue.holding(number)?;
             let Some(message) = at_hand(place) else { return Some(Wanted { message: number, place }) };
+            let message = queue.for_delivery(number, message);
             self.turn += 1;
             let turn = self.turn;
             self.change(to, |found| {
                 found.under_way.put(message.len() as u64);
                 found.turn = turn;
             });
-            self.hold(holding, to);
+            self.hold_in(queue, holding, to);
             out.push(Dispatched { to, holding, message });
         }
         None
@@ -116,22 +138,29 @@ impl Dispatcher {
     /// What an earlier leader must have handed out, as something behind it is held or has gone, and what nobody holds who was
     /// asked. It is held by node 0 until it is returned for that: so it is marked when it comes again. At most so many.
     pub fn orphans(&mut self, queue: &Queue, most: usize) -> Vec<Unsettled> {
-        let passed = self.holdings.messages().fold(queue.passed(), u64::max);
-        let below = std::iter::successors(queue.next(0), |message| queue.next(message + 1)).take(most);
-        let orphans = below.take_while(|message| *message < passed).filter(|message| {
+        let mut delivered: BTreeSet<u64> = queue.locked().take(most).collect();
+        if let Some(rules) = queue.rules().filter(|rules| rules.summary.is_reordered) {
+            delivered.extend(self.passed_in_lanes(queue, rules, most));
+        } else {
+            let passed = self.holdings.messages().fold(queue.passed(), u64::max);
+            let below = std::iter::successors(queue.next(0), |message| queue.next(message + 1)).take(most);
+            delivered.extend(below.take_while(|message| *message < passed));
+        }
+        let orphans = delivered.into_iter().take(most).filter(|message| {
             // What came back already is marked.
-            !self.holdings.has(*message) && queue.returns(*message) == 0
+            !self.holdings.has(*message) && !self.is_hidden(*message) && queue.returns(*message) == 0
         });
         let orphans: Vec<Unsettled> = orphans.map(|message| Unsettled { message, returns: 0 }).collect();
-        orphans.iter().for_each(|holding| self.hold(*holding, NOBODY));
+        orphans.iter().for_each(|holding| self.hold_in(queue, *holding, NOBODY));
         orphans
     }
 
     /// Takes one message for a get.
     pub fn take(&mut self, queue: &Queue, key: ConsumerKey) -> Option<Unsettled> {
-        let (message, _) = self.next_ready(queue)?;
+        self.follow_rules(queue);
+        let (message, _) = self.next_ready(queue, false)?;
         let holding = queue.holding(message)?;
-        self.hold(holding, key);
+        self.hold_in(queue, holding, key);
         Some(holding)
     }
 
@@ -164,6 +193,12 @@ impl Dispatcher {
         let mut there: Vec<u64> = there.take_while(|message| *message <= last).take(most).collect();
         let end = there.last().copied().filter(|_| there.len() == most).unwrap_or(last);
         let next = end.saturating_add(1);
+        self.follow_rules(queue);
+        if let Some((selection, view)) = self.selection(queue) {
+            there.retain(|message| view.is_ready(*message, &selection.hidden));
+            there.iter().for_each(|message| selection.hide(view.rules, *message));
+            return (there, next);
+        }
         // What was held when an earlier leader began with this may be ready by now, and the cursor passes it.
         let spared = std::iter::successors(queue.next(self.cursor), |message| queue.next(message + 1));
         let ready = spared.take_while(|message| *message < from).filter(|message| !self.holdings.has(*message));
@@ -185,7 +220,9 @@ impl Dispatcher {
     /// Messages up to this one have left the queue. One that is held by now was not when an earlier leader had them purged.
     pub fn purged(&mut self, queue: &Queue, upto: u64) {
         let held = self.holdings.messages().filter(|message| *message <= upto);
-        let gone: Vec<u64> = held.chain(self.returned.upto(upto)).filter(|message| !queue.contains(*message)).collect();
+        let hidden = self.selection.iter().flat_map(|selection| selection.hidden.upto(upto));
+        let gone: Vec<u64> =
+            held.chain(hidden).chain(self.returned.upto(upto)).filter(|message| !queue.contains(*message)).collect();
         gone.into_iter().for_each(|message| self.removed(message));
     }
 
@@ -223,10 +260,12 @@ impl Dispatcher {
         held
     }
 
-    /// Messages that nobody holds.
+    /// Messages that nobody holds, and that are neither locked nor about to be removed. Those that wait for the queue's delay count.
     #[must_use]
     pub fn ready(&self, queue: &Queue) -> u64 {
-        queue.len().saturating_sub(self.holdings.len() as u64)
+        let hidden = self.selection.as_ref().map_or(0, |selection| selection.hidden.len());
+        let locked = queue.locked().filter(|message| !self.holdings.has(*message) && !self.is_hidden(*message)).count();
+        queue.len().saturating_sub((self.holdings.len() + locked) as u64 + hidden)
     }
 
     /// Whether there is room for far more than is held.
@@ -238,6 +277,25 @@ impl Dispatcher {
     /// Lets go of the room for what was held once.
     pub fn shrink(&mut self) {
         self.holdings.shrink();
+        if let Some(selection) = &mut self.selection {
+            selection.shrink();
+        }
+    }
+
+    /// Returns whose turn it is, of those that have room.
+    fn next_consumer(&self) -> Option<ConsumerKey> {
+        match self.active {
+            Some(active) => self.consumers.get(&active)?.has_room().then_some(active),
+            None => self.with_room.first_key_value().map(|(_, key)| *key),
+        }
+    }
+
+    /// Somebody holds a message, whose bytes no longer count towards the queue's length.
+    fn hold_in(&mut self, queue: &Queue, holding: Unsettled, key: ConsumerKey) {
+        self.hold(holding, key);
+        if let Some((selection, view)) = self.selection(queue) {
+            selection.weigh(view.rules, holding.message);
+        }
     }
 
     /// Somebody holds a message that was ready.
@@ -259,13 +317,20 @@ impl Dispatcher {
 
     /// Nobody holds a message any more.
     fn let_go(&mut self, message: u64, is_settled: bool) {
+        if let Some(selection) = &mut self.selection {
+            selection.release(message);
+        }
         if let Some(holder) = self.holdings.remove(message) {
             self.count_held(holder.key, is_settled);
         }
     }
 
     /// The message that is handed out next, and where it lies.
-    fn next_ready(&mut self, queue: &Queue) -> Option<(u64, Location)> {
+    fn next_ready(&mut self, queue: &Queue, for_consumer: bool) -> Option<(u64, Location)> {
+        if let Some((selection, view)) = self.selection(queue) {
+            let message = selection.next(view, for_consumer)?;
+            return Some((message, queue.place(message)?));
+        }
         while let Some(message) = self.returned.first() {
             if let Some(place) = queue.place(message) {
                 return Some((message, place));

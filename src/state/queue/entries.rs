@@ -10,7 +10,7 @@ const FEW: u16 = 64;
 /// Messages that are live in each entry, whatever is in it. A chunk in which any is needed takes some 110 bytes of the map, and
 /// where one has several messages, up to 32 more for each that is needed and 1 KiB in all. What it had earlier costs nothing:
 /// the messages of a slow queue stay for long between those of a busy one.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Entries {
     chunks: BTreeMap<u64, Chunk>,
     /// How many are needed.
@@ -19,7 +19,7 @@ pub(crate) struct Entries {
     left_out: BTreeMap<u64, Box<[u32]>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Chunk {
     live: Live,
     /// Entries with a message or more, and with two or more.
@@ -66,7 +66,7 @@ impl Chunk {
 }
 
 /// Messages by the place of their entry in its chunk.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum Live {
     /// A bit for each entry: none has more than one.
     Ones([u64; CHUNK as usize / 64]),
@@ -184,10 +184,11 @@ impl Entries {
         self.left_out.get(&entry).map(AsRef::as_ref).unwrap_or_default()
     }
 
-    /// Forgets what was left out of an entry.
-    pub(crate) fn forget(&mut self, entry: u64) {
-        if !self.left_out.is_empty() {
+    /// So many messages of this entry have gone. Where it is not needed any more, it is forgotten and added to `freed`.
+    pub(crate) fn release(&mut self, entry: u64, messages: u32, freed: &mut Vec<u64>) {
+        if self.let_go(entry, messages) {
             self.left_out.remove(&entry);
+            freed.push(entry);
         }
     }
 

@@ -4,6 +4,11 @@ use bytes::Bytes;
 use ferrymq_core::{ExchangeName, Message, Properties, PropertyFormat, RoutingKey};
 use ferrymq_wire::{Malformed, Reader, Write};
 
+use crate::annotations;
+
+/// Bytes of an encoded message that are lengths and the format of its properties.
+pub(crate) const FRAMING_BYTES: u64 = 17;
+
 /// Puts a message at the end of a buffer.
 pub fn encode(message: &Message, out: &mut impl Write) {
     out.write_bytes(message.exchange.as_str().as_bytes());
@@ -11,6 +16,15 @@ pub fn encode(message: &Message, out: &mut impl Write) {
     out.write_u8(message.properties.format as u8);
     out.write_bytes(&message.properties.bytes);
     out.write_bytes(&message.body);
+    if let Some(annotations) = &message.annotations {
+        annotations::encode(annotations, out);
+    }
+}
+
+pub(crate) fn encoded(message: &Message) -> Bytes {
+    let mut out = Vec::with_capacity(message.size() + FRAMING_BYTES as usize);
+    encode(message, &mut out);
+    out.into()
 }
 
 /// Reads a message; its parts are slices of `bytes`.
@@ -27,7 +41,9 @@ pub fn decode(bytes: Bytes) -> Result<Message, Malformed> {
     let format = PropertyFormat::from_number(number)
         .ok_or(Malformed::Unknown { field: "property format", value: number.into() })?;
     let properties = Properties { format, bytes: from.bytes("properties")? };
-    Ok(Message { exchange, routing_key, properties, body: from.bytes("body")?, annotations: None })
+    let body = from.bytes("body")?;
+    let annotations = if from.is_empty() { None } else { annotations::decode(&mut from)?.boxed() };
+    Ok(Message { exchange, routing_key, properties, body, annotations })
 }
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
 //! Numbers of messages, as ranges: what is settled together mostly follows each other.
 
+use std::ops::Range;
+
 use bytes::BytesMut;
 use ferrymq_wire::{Malformed, Reader, Write};
+use serde::{Deserialize, Serialize};
 
 /// Bytes of a range.
 const RANGE_BYTES: usize = 12;
 
 /// Numbers of messages, in the order in which they were given.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Numbers {
     /// First number, and how many follow each other.
     ranges: Vec<(u64, u32)>,
@@ -56,6 +59,20 @@ impl Numbers {
         }
         Ok(Self { ranges })
     }
+}
+
+/// Returns the last number of a set within a range, by bisection. `next` returns the set's first number from one on.
+pub(crate) fn last_in(mut range: Range<u64>, next: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+    // It is mostly near the end, and a look far from there may read a page.
+    let (mut found, mut step) = (None, 1_u64);
+    while !range.is_empty() {
+        let probe = range.end - step.min((range.end - range.start).div_ceil(2));
+        match next(probe).filter(|number| (probe..range.end).contains(number)) {
+            Some(number) => (found, range.start) = (Some(number), number + 1),
+            None => (range.end, step) = (probe, step.saturating_mul(4)),
+        }
+    }
+    found
 }
 
 #[cfg(test)]

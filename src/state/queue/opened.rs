@@ -6,8 +6,9 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_wire::{Malformed, Reader};
 
 use crate::{
-    Command, QueueId,
-    command::{decode_request, encode_emptied, encode_enqueue},
+    Publish, QueueId, TransactionId,
+    command::{Command, decode_request, encode_emptied, encode_enqueue, encode_operation, encode_put},
+    operation::Operation,
 };
 
 /// The messages of an entry, by queue and ordinal. They are slices of the entry.
@@ -15,28 +16,43 @@ use crate::{
 pub struct OpenedEntry {
     /// By queue, each queue's messages in their order.
     queues: Vec<(QueueId, Vec<Bytes>)>,
+    prepared: BTreeMap<TransactionId, Vec<Publish>>,
 }
 
 impl OpenedEntry {
-    /// Opens the commands of one request.
+    /// Opens what clients have published in one request, without forwarded messages and those of transactions.
     #[must_use]
     pub fn of_request(commands: Bytes) -> Self {
-        let mut found = Vec::new();
-        collect(commands, &mut found);
-        Self { queues: by_queue(found) }
+        Self::of(Commands(Reader::new(commands)).filter(|command| !matches!(command, Command::Operation { .. })))
     }
 
     /// Opens an entry, of which these requests were not taken: see [`ShardMachine::left_out`](crate::ShardMachine::left_out).
     #[must_use]
     pub fn new(entry: Bytes, left_out: &[u32]) -> Self {
-        let mut found: Vec<(QueueId, Vec<Bytes>)> = Vec::new();
-        for (request, commands) in requests(entry) {
-            if left_out.contains(&request) {
-                continue;
-            }
-            collect(commands, &mut found);
-        }
-        Self { queues: by_queue(found) }
+        let taken = requests(entry).filter(|(request, _)| !left_out.contains(request));
+        Self::of(taken.flat_map(|(_, commands)| Commands(Reader::new(commands))))
+    }
+
+    fn of(commands: impl Iterator<Item = Command>) -> Self {
+        let (mut found, mut prepared) = (Vec::new(), BTreeMap::new());
+        commands.for_each(|command| match command {
+            Command::Enqueue { queue, message } => collect(queue, message, &mut found),
+            Command::Put(publish) => collect_all(&publish, &mut found),
+            Command::Operation { operation, publishes } => match *operation {
+                Operation::Prepare { id, .. } => {
+                    prepared.entry(id).or_insert(publishes);
+                }
+                _ => publishes.iter().for_each(|publish| collect_all(publish, &mut found)),
+            },
+            _ => {}
+        });
+        Self { queues: by_queue(found), prepared }
+    }
+
+    /// Returns the publishes of a transaction that this entry has prepared, for [`CommandWriter::finish`](crate::CommandWriter::finish).
+    #[must_use]
+    pub fn prepared(&self, id: TransactionId) -> Option<&[Publish]> {
+        self.prepared.get(&id).map(Vec::as_slice)
     }
 
     /// A message. An entry that was written again without what is not needed has empty ones in the place of those, or none
@@ -48,14 +64,15 @@ impl OpenedEntry {
     }
 }
 
-fn collect(commands: Bytes, found: &mut Vec<(QueueId, Vec<Bytes>)>) {
-    for command in Commands(Reader::new(commands)) {
-        let Command::Enqueue { queue, message } = command else { continue };
-        match found.last_mut().filter(|(last, _)| *last == queue) {
-            Some((_, messages)) => messages.push(message),
-            None => found.push((queue, vec![message])),
-        }
+fn collect(queue: QueueId, message: Bytes, found: &mut Vec<(QueueId, Vec<Bytes>)>) {
+    match found.last_mut().filter(|(last, _)| *last == queue) {
+        Some((_, messages)) => messages.push(message),
+        None => found.push((queue, vec![message])),
     }
+}
+
+fn collect_all(publish: &Publish, found: &mut Vec<(QueueId, Vec<Bytes>)>) {
+    publish.targets.iter().for_each(|target| collect(target.queue, publish.message.clone(), found));
 }
 
 /// Puts what belongs to the same queue together, in its order.
@@ -95,27 +112,56 @@ impl Iterator for Commands {
     }
 }
 
-/// The entry with only those messages that are wanted. Before each of them, others of its queue are empty, so that ordinals
+/// The entry with only those messages that are wanted or prepared. Before each of them, others of its queue are empty, so that ordinals
 /// stay what they are; nothing else is left of it.
 pub(crate) fn compact(
     entry: Bytes,
     left_out: &[u32],
     mut wanted: impl FnMut(QueueId, u32) -> bool,
+    is_prepared: impl Fn(TransactionId) -> bool,
 ) -> Result<Bytes, Malformed> {
     let mut out = BytesMut::with_capacity(entry.len());
     let mut queues: BTreeMap<QueueId, Compacted> = BTreeMap::new();
+    // Counts a queue's next message. Where that is wanted, it puts the empty ones that go before it.
+    let mut keeps = |queue: QueueId, out: &mut BytesMut| {
+        let Compacted { seen, put } = queues.entry(queue).or_default();
+        *seen += 1;
+        let is_wanted = wanted(queue, *seen - 1);
+        if is_wanted {
+            (*put + 1..*seen).for_each(|_| encode_enqueue(queue, &[], out));
+            *put = *seen;
+        }
+        is_wanted
+    };
     let mut end = 0;
     for (request, commands) in requests(entry) {
         let length_at = encode_emptied(&mut out);
         if !left_out.contains(&request) {
             for command in Commands(Reader::new(commands)) {
-                let Command::Enqueue { queue, message } = command else { continue };
-                let Compacted { seen, put } = queues.entry(queue).or_default();
-                *seen += 1;
-                if wanted(queue, *seen - 1) {
-                    (*put + 1..*seen).for_each(|_| encode_enqueue(queue, &[], &mut out));
-                    encode_enqueue(queue, &message, &mut out);
-                    *put = *seen;
+                let publishes = match command {
+                    Command::Enqueue { queue, message } => {
+                        if keeps(queue, &mut out) {
+                            encode_enqueue(queue, &message, &mut out);
+                        }
+                        continue;
+                    }
+                    Command::Put(publish) => vec![publish],
+                    Command::Operation { operation, publishes } => match *operation {
+                        Operation::Prepare { id, .. } => {
+                            if is_prepared(id) {
+                                encode_operation(&operation, &publishes, &mut out);
+                            }
+                            continue;
+                        }
+                        _ => publishes,
+                    },
+                    _ => continue,
+                };
+                for mut publish in publishes {
+                    publish.targets.retain(|target| keeps(target.queue, &mut out));
+                    if !publish.targets.is_empty() {
+                        encode_put(&publish, &mut out);
+                    }
                 }
             }
         }
@@ -180,12 +226,12 @@ mod tests {
     #[test]
     fn a_compacted_entry_has_what_is_wanted_in_its_place() {
         let whole = entry(&[&[(A, "a0"), (A, "a1")], &[(A, "twice")], &[(A, "a2")]]);
-        let compacted = compact(whole.clone(), &[1], |_, ordinal| ordinal == 2).unwrap();
+        let compacted = compact(whole.clone(), &[1], |_, ordinal| ordinal == 2, |_| false).unwrap();
         assert!(compacted.len() < whole.len());
         let opened = OpenedEntry::new(compacted.clone(), &[1]);
         assert_eq!(body(&opened, A, 2), "a2");
         assert!(opened.message(A, 0).unwrap().is_empty());
-        assert_eq!(compact(compacted.clone(), &[1], |_, ordinal| ordinal == 2), Ok(compacted));
+        assert_eq!(compact(compacted.clone(), &[1], |_, ordinal| ordinal == 2, |_| false), Ok(compacted));
     }
 
     /// Beside one that waits for long may have been any number that did not.
@@ -195,10 +241,10 @@ mod tests {
         let busy = vec![(b, "busy"); 1000];
         let first = [&busy[..], &[(A, "waits")][..], &busy[..]].concat();
         let whole = entry(&[&first[..], &busy[..]]);
-        let compacted = compact(whole, &[], |queue, _| queue == A).unwrap();
+        let compacted = compact(whole, &[], |queue, _| queue == A, |_| false).unwrap();
         assert_eq!(body(&OpenedEntry::new(compacted.clone(), &[]), A, 0), "waits");
         assert!(compacted.len() < 200, "{} bytes", compacted.len());
-        assert!(compact(compacted, &[], |_, _| false).unwrap().is_empty());
+        assert!(compact(compacted, &[], |_, _| false, |_| false).unwrap().is_empty());
     }
 
     /// It is done with the shard locked.
@@ -209,7 +255,7 @@ mod tests {
             let whole = entry(&[&messages[..]]);
             let runs = (0..5).map(|_| {
                 let begun = processor_time();
-                compact(whole.clone(), &[], |_, _| true).unwrap();
+                compact(whole.clone(), &[], |_, _| true, |_| false).unwrap();
                 processor_time() - begun
             });
             runs.min().unwrap()

@@ -169,7 +169,8 @@ impl Runs {
         self.filling = Some((place.entry, place.ordinal + 1));
         let number = self.last;
         let before = self.runs.last_mut().filter(|run| run.place.entry == place.entry && run.end() == number);
-        match before.filter(|run| run.gone.is_none() && run.live > 0) {
+        match before.filter(|run| run.gone.is_none() && run.live > 0 && run.place.ordinal + run.count == place.ordinal)
+        {
             Some(run) => {
                 run.count += 1;
                 run.live += 1;
@@ -251,16 +252,26 @@ impl Runs {
 
     /// Whether a message lies there.
     pub(crate) fn has(&self, place: Location) -> bool {
-        let from = self.runs.find(|run| run.place.entry < place.entry);
-        let of_entry = self.runs.iter_from(from).take_while(|run| run.place.entry == place.entry);
-        let mut offsets =
-            of_entry.map(|run| place.ordinal.checked_sub(run.place.ordinal).map(|offset| run.has(offset)));
-        offsets.any(|has| has == Some(true))
+        let at = self.runs.find(|run| (run.place.entry, run.place.ordinal + run.count) <= (place.entry, place.ordinal));
+        let has = |run: &Run| place.ordinal.checked_sub(run.place.ordinal).is_some_and(|offset| run.has(offset));
+        self.runs.look(at, |run| run.place.entry == place.entry && has(run)) == Some(true)
     }
 
     /// Messages that the entry has put into the queue so far, where that is the last one that put any.
     pub(crate) fn ordinals_used(&self, entry: u64) -> u32 {
         self.filling.filter(|(last, _)| *last == entry).map_or(0, |(_, used)| used)
+    }
+
+    /// Returns where the entry's next message for the queue lies, whether or not that is stored.
+    pub(crate) fn use_ordinal(&mut self, entry: u64) -> Location {
+        let ordinal = self.ordinals_used(entry);
+        self.filling = Some((entry, ordinal + 1));
+        Location { entry, ordinal }
+    }
+
+    /// Returns when a message came that is there.
+    pub(crate) fn time_of(&self, number: u64) -> Option<u64> {
+        self.runs.look(self.find(number), |run| run.time)
     }
 
     pub(crate) fn unpacked_pages(&self) -> usize {

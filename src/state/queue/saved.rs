@@ -9,11 +9,17 @@ use crate::{
     Queue, QueueId,
     deduplication::Deduplication,
     gone::{Gone, save_queues},
+    outbound::{Outbound, flow::Guards},
+    results::Results,
+    transactions::Transactions,
+    values::save_list,
 };
 
 pub(crate) const FORMAT: u8 = 2;
 /// The same, with queues that are gone, and those that are to go with their last consumer, behind the rest.
 pub(crate) const FORMAT_WITH_GONE: u8 = 3;
+/// The same, with all of level 9 behind that. Only a shard that has used any of it writes this.
+pub(crate) const FORMAT_WITH_RULES: u8 = 4;
 /// The format in which each run took forty bytes; it is still read.
 pub(crate) const FORMAT_OF_WHOLE_RUNS: u8 = 1;
 /// Bytes that gather before they are passed on.
@@ -29,6 +35,12 @@ pub struct SavedShard {
     pub(crate) is_clearing: bool,
     pub(crate) gone: Gone,
     pub(crate) passing: BTreeSet<QueueId>,
+    /// Where this is 0, no queue has rules and all that follows is empty.
+    pub(crate) clock: u64,
+    pub(crate) results: Results,
+    pub(crate) outbound: Outbound,
+    pub(crate) guards: Guards,
+    pub(crate) transactions: Transactions,
 }
 
 /// The beginning of a saved state, as another shard begins with it that takes the place of this one: no node has sent anything to
@@ -96,7 +108,12 @@ impl SavedShard {
     pub fn write<E>(&self, pass: &mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         let mut out = Pieces { fields: BytesMut::with_capacity(PIECE * 2), pass };
         let has_gone = !self.gone.is_empty() || !self.passing.is_empty();
-        out.fields().write_u8(if has_gone { FORMAT_WITH_GONE } else { FORMAT });
+        let format = match self.clock {
+            0 if has_gone => FORMAT_WITH_GONE,
+            0 => FORMAT,
+            _ => FORMAT_WITH_RULES,
+        };
+        out.fields().write_u8(format);
         self.deduplication.save(out.fields());
         out.fields().write_u64(self.queues.len() as u64);
         for (id, queue) in &self.queues {
@@ -113,11 +130,27 @@ impl SavedShard {
             requests.iter().for_each(|request| out.fields().write_u32(*request));
             out.pass_on()?;
         }
-        if has_gone {
+        if format >= FORMAT_WITH_GONE {
             self.gone.save(out.fields());
             save_queues(&self.passing, out.fields());
         }
+        if format == FORMAT_WITH_RULES {
+            self.write_rules(&mut out)?;
+        }
         out.pass_all()
+    }
+
+    fn write_rules<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
+        out.fields().write_u64(self.clock);
+        for (_, queue) in &self.queues {
+            out.fields().write_u8(queue.has_rules().into());
+            queue.rules().map_or(Ok(()), |rules| rules.save(out))?;
+            out.pass_on()?;
+        }
+        self.results.save(out)?;
+        self.outbound.save(out)?;
+        save_list(self.guards.iter(), out)?;
+        self.transactions.save(out)
     }
 
     /// Of the entries with requests that were not taken, those that have only messages of deleted queues. Nothing is written of
@@ -130,6 +163,10 @@ impl SavedShard {
         for (entry, _) in self.queues.iter().flat_map(|(_, queue)| queue.entries()) {
             entries.remove(&entry);
         }
+        for prepared in self.transactions.prepared.values() {
+            entries.remove(&prepared.entry);
+        }
+        entries.retain(|entry| !self.outbound.pins(*entry));
         entries
     }
 }

@@ -1,5 +1,12 @@
 //! The queues of one shard: every replica applies the same commands in the same order, and ends in the same state.
 
+mod effects;
+mod forwarding;
+mod operations;
+mod settling;
+mod storing;
+mod transactions;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry},
     mem,
@@ -10,16 +17,24 @@ use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_wire::{Fields, Malformed, Reader};
 
+pub use self::effects::{Effect, Effects};
+use self::{operations::Applying, settling::each};
 use crate::{
-    Command, DeleteIf, Numbers, OpenedEntry, Outcome, Queue, QueueId, Unsettled,
-    command::{decode_request, encode_outcomes},
+    CommandResult, DeleteIf, Numbers, OpenedEntry, Outcome, Queue, QueueId, Unsettled,
+    command::{Command, decode_request},
     deduplication::{Deduplication, Turn},
     entries::Entries,
     gone::{Gone, restore_queues},
     open_pages::OpenPages,
     opened::{self, Commands},
+    operation::Reason,
+    outbound::{Outbound, flow::Guards},
+    outcome::encode_outcomes,
+    results::Results,
     runs::Location,
     saved::{self, SavedShard},
+    transactions::Transactions,
+    values::{ensure, restore_list},
 };
 
 /// Messages of deleted queues that an entry lets go of, at least: whoever else needs the shard waits for as long as that
@@ -41,66 +56,6 @@ pub struct EntryMetadata {
     pub time: u64,
 }
 
-/// What happened, for the leader to act upon. Messages are a first number and how many follow it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
-    /// Messages are in their queue.
-    Enqueued {
-        /// The queue.
-        queue: QueueId,
-        /// Number of the first.
-        first: u64,
-        /// How many.
-        count: u32,
-    },
-    /// Messages have left their queue.
-    Removed {
-        /// The queue.
-        queue: QueueId,
-        /// Number of the first.
-        first: u64,
-        /// How many.
-        count: u32,
-    },
-    /// A message is back in its place.
-    Returned {
-        /// The queue.
-        queue: QueueId,
-        /// What came back, as it was held.
-        holding: Unsettled,
-        /// The node whose consumer held it.
-        node: u64,
-    },
-    /// All messages up to a number have left their queue, but for those that somebody holds.
-    Purged {
-        /// The queue.
-        queue: QueueId,
-        /// The last of them.
-        upto: u64,
-    },
-    /// A queue and its messages are gone.
-    Deleted {
-        /// The queue.
-        queue: QueueId,
-    },
-    /// A queue was to be deleted or renewed by the leader of a term, and stays.
-    Kept {
-        /// The queue.
-        queue: QueueId,
-        /// The term.
-        term: u64,
-    },
-}
-
-/// What applying an entry brought about.
-#[derive(Debug, Default)]
-pub struct Effects {
-    /// What happened, in order.
-    pub happened: Vec<Effect>,
-    /// Entries in which nothing lies any more.
-    pub freed: Vec<u64>,
-}
-
 /// The replicated state of a shard. Messages themselves stay in the log's entries; the state says which of them are live.
 #[derive(Debug, Default)]
 pub struct ShardMachine {
@@ -119,13 +74,19 @@ pub struct ShardMachine {
     pages: Option<Arc<dyn PageStore>>,
     open_pages: OpenPages,
     is_outgrown: bool,
+    /// The latest time of an entry. It is 0 until the state has something of level 9, as earlier formats do not save it.
+    clock: u64,
+    results: Results,
+    outbound: Outbound,
+    guards: Guards,
+    transactions: Transactions,
 }
 
 impl ShardMachine {
     /// Nothing yet. Of long queues, what nobody looks at goes to these pages.
     #[must_use]
     pub fn new(pages: Option<Arc<dyn PageStore>>) -> Self {
-        Self { pages, ..Self::default() }
+        Self { outbound: Outbound::new(pages.clone()), pages, ..Self::default() }
     }
 
     /// Where pages of long queues go.
@@ -137,6 +98,9 @@ impl ShardMachine {
     /// Applies an entry, and gives the answer that [`decode_outcomes`](crate::decode_outcomes) reads. What cannot be read
     /// has no effect from there on, on every replica alike.
     pub fn apply(&mut self, at: EntryMetadata, entry: Bytes, effects: &mut Effects) -> Bytes {
+        if self.clock > 0 {
+            self.advance_clock(at);
+        }
         let mut from = Reader::new(entry);
         let mut outcomes = Vec::new();
         let mut left_out = Vec::new();
@@ -150,24 +114,28 @@ impl ShardMachine {
                 Turn::Wanted(expected) => Outcome::OutOfOrder { expected },
                 Turn::Earlier(than) => Outcome::Earlier { than },
                 Turn::Taken => {
-                    for command in Commands(Reader::new(request.commands)) {
-                        if let Command::Enqueue { queue, .. } = command {
-                            self.miss_if_gone(queue);
-                        }
+                    for command in Commands(Reader::new(request.commands.clone())) {
+                        command.published_to().for_each(|queue| self.miss_if_gone(queue));
                     }
-                    self.outcome()
+                    self.outcome(self.results.of(&request))
                 }
                 Turn::Take => {
-                    for command in Commands(Reader::new(request.commands)) {
-                        self.run(at, command, effects);
+                    let mut applying = Applying::new(at, effects);
+                    for command in Commands(Reader::new(request.commands.clone())) {
+                        self.run(command, &mut applying);
+                        applying.command += 1;
                     }
-                    self.outcome()
+                    let results = applying.into_results(&request.commands);
+                    self.results.record(&request, &results);
+                    self.outcome(results)
                 }
             });
         }
         if !self.clearing.is_empty() {
             self.clear(effects);
         }
+        // It may have been freed by one of its commands, and be needed by a later one.
+        effects.freed.retain(|entry| *entry != at.entry || !self.entries.needs(at.entry));
         if !left_out.is_empty() && self.entries.needs(at.entry) {
             self.entries.leave_out(at.entry, left_out);
         }
@@ -186,11 +154,12 @@ impl ShardMachine {
         }
     }
 
-    fn outcome(&mut self) -> Outcome {
-        if self.missed.is_empty() {
+    fn outcome(&mut self, results: Vec<CommandResult>) -> Outcome {
+        if self.missed.is_empty() && results.is_empty() {
             return Outcome::Applied;
         }
-        Outcome::Missed { queues: mem::take(&mut self.missed).into_iter().collect() }
+        let missed = mem::take(&mut self.missed).into_iter().collect();
+        if results.is_empty() { Outcome::Missed { queues: missed } } else { Outcome::Answered { missed, results } }
     }
 
     /// Whether a queue was deleted: then it never comes back.
@@ -199,7 +168,7 @@ impl ShardMachine {
         !self.queues.contains_key(&queue) && self.gone.has(queue)
     }
 
-    /// How many of the queues that are gone are remembered one by one: [`Command::AllMade`] makes them fewer.
+    /// How many of the queues that are gone are remembered one by one: [`all_made`](crate::CommandWriter::all_made) makes them fewer.
     #[must_use]
     pub fn remembers_gone(&self) -> usize {
         self.gone.singly()
@@ -233,11 +202,15 @@ impl ShardMachine {
         self.entries.needs(entry)
     }
 
-    /// About how many bytes its entries take in the log once nothing is left of them but the messages that are live.
+    /// About how many bytes its entries take in the log once nothing is left of them but the messages that are live. A body that
+    /// several queues share counts for each.
     #[must_use]
     pub fn needed_bytes(&self) -> u64 {
         let messages = self.queues.values().map(|queue| queue.bytes() + queue.len() * MESSAGE_BYTES);
-        messages.sum::<u64>() + self.entries.needed() * ENTRY_BYTES
+        let outbound =
+            self.outbound.origins.values().map(|origin| origin.pinned.bytes + origin.pinned.messages * MESSAGE_BYTES);
+        let prepared = self.transactions.prepared.values().map(|prepared| u64::from(prepared.bytes));
+        messages.chain(outbound).chain(prepared).sum::<u64>() + self.entries.needed() * ENTRY_BYTES
     }
 
     /// Opens an entry that was applied: its bytes are those that were, or what [`ShardMachine::compact`] gave. In one that is
@@ -260,46 +233,41 @@ impl ShardMachine {
     ///
     /// [`Malformed`] where it is no entry.
     pub fn compact(&self, entry: u64, bytes: Bytes) -> Result<Bytes, Malformed> {
-        opened::compact(bytes, self.entries.left_out(entry), |queue, ordinal| {
-            self.queues.get(&queue).is_some_and(|queue| queue.has(Location { entry, ordinal }))
-        })
+        // Outbound messages are not indexed by where they lie, so their neighbours from the same queue stay with them.
+        let is_pinned = self.outbound.pins(entry);
+        let wanted = |queue, ordinal| {
+            (is_pinned && self.outbound.origins.contains_key(&queue))
+                || self.queues.get(&queue).is_some_and(|queue| queue.has(Location { entry, ordinal }))
+        };
+        opened::compact(bytes, self.entries.left_out(entry), wanted, |id| self.transactions.prepared.contains_key(&id))
     }
 
-    fn run(&mut self, at: EntryMetadata, command: Command, effects: &mut Effects) {
+    /// Returns the time by which this shard's deadlines go, where the clock shows `wall`: it is never before an entry that was applied
+    /// since the shard first had rules. Both are milliseconds since 1970.
+    #[must_use]
+    pub fn now(&self, wall: u64) -> u64 {
+        self.clock.max(wall)
+    }
+
+    fn advance_clock(&mut self, at: EntryMetadata) {
+        self.clock = self.now(at.time).max(1);
+    }
+
+    fn run(&mut self, command: Command, applying: &mut Applying<'_>) {
+        let (at, effects) = (applying.at, &mut *applying.effects);
         match command {
-            Command::Enqueue { queue, message } => {
-                let Some(stored) = self.made(queue) else { return self.miss_if_gone(queue) };
-                let ordinal = stored.ordinals_used(at.entry);
-                let number = stored.push(Location { entry: at.entry, ordinal }, at.time, message.len() as u64);
-                self.entries.hold(at.entry, 1);
-                match effects.happened.last_mut() {
-                    Some(Effect::Enqueued { queue: last, first, count })
-                        if *last == queue && *first + u64::from(*count) == number =>
-                    {
-                        *count += 1;
-                    }
-                    _ => effects.happened.push(Effect::Enqueued { queue, first: number, count: 1 }),
-                }
-            }
-            // Without dead-lettering, what is not wanted just goes.
-            Command::Accept { queue, messages } | Command::Discard { queue, messages } => {
-                self.remove(queue, &messages, effects);
-            }
+            Command::Enqueue { queue, message } => self.enqueue(queue, &message, applying),
+            Command::Put(publish) => self.put(&publish, applying),
+            Command::Operation { operation, publishes } => self.operate(*operation, publishes, applying),
+            Command::Accept { queue, messages } => self.remove(queue, &messages, Reason::Done, effects),
+            Command::Discard { queue, messages } => self.remove(queue, &messages, Reason::Rejected, effects),
             Command::Requeue { term: Some(term), .. } if term != at.term => {}
             Command::Requeue { queue, node, returns, messages, .. } => {
-                let Some(stored) = self.queues.get_mut(&queue) else { return };
-                each(&messages, stored, |stored, message| {
-                    let is_there = stored.count_return(message, returns);
-                    if is_there {
-                        effects.happened.push(Effect::Returned {
-                            queue,
-                            holding: Unsettled { message, returns },
-                            node,
-                        });
-                    }
-                    is_there
-                });
-                self.open_pages.changed(queue, &mut self.queues);
+                self.settle(queue, effects, |settling, stored| {
+                    each(&messages, stored, |stored, message| {
+                        settling.requeue(stored, Unsettled { message, returns }, node)
+                    });
+                })
             }
             Command::Create { queue } => {
                 self.made(queue);
@@ -345,28 +313,6 @@ impl ShardMachine {
         only.term.is_none_or(|term| term == at.term) && (!only.empty || is_empty())
     }
 
-    fn remove(&mut self, queue: QueueId, messages: &Numbers, effects: &mut Effects) {
-        let Self { queues, entries, .. } = self;
-        let Some(stored) = queues.get_mut(&queue) else { return };
-        each(messages, stored, |stored, message| {
-            let Some(entry) = stored.remove(message) else { return false };
-            if entries.let_go(entry, 1) {
-                entries.forget(entry);
-                effects.freed.push(entry);
-            }
-            match effects.happened.last_mut() {
-                Some(Effect::Removed { queue: last, first, count })
-                    if *last == queue && *first + u64::from(*count) == message =>
-                {
-                    *count += 1;
-                }
-                _ => effects.happened.push(Effect::Removed { queue, first: message, count: 1 }),
-            }
-            true
-        });
-        self.open_pages.changed(queue, &mut self.queues);
-    }
-
     fn purge(&mut self, queue: QueueId, upto: u64, except: &Numbers, effects: &mut Effects) {
         let Some(stored) = self.queues.get_mut(&queue) else { return };
         let mut except = except.ranges().to_vec();
@@ -380,14 +326,11 @@ impl ShardMachine {
             while let Some((first, count)) = except.next_if(|(first, _)| *first <= message) {
                 spared = spared.max(first.saturating_add(u64::from(count)));
             }
-            if message < spared {
-                continue;
-            }
-            if let Some(entry) = stored.remove(message)
-                && self.entries.let_go(entry, 1)
+            if message >= spared
+                && !stored.is_locked(message)
+                && let Some(entry) = stored.remove(message)
             {
-                self.entries.forget(entry);
-                effects.freed.push(entry);
+                self.entries.release(entry, 1, &mut effects.freed);
             }
         }
         self.open_pages.changed(queue, &mut self.queues);
@@ -397,12 +340,7 @@ impl ShardMachine {
     fn trim(&mut self, queue: QueueId, upto: u64, effects: &mut Effects) {
         let Self { queues, entries, .. } = self;
         let Some(stored) = queues.get_mut(&queue) else { return };
-        stored.trim(upto, |entry, messages| {
-            if entries.let_go(entry, messages) {
-                entries.forget(entry);
-                effects.freed.push(entry);
-            }
-        });
+        stored.trim(upto, |entry, messages| entries.release(entry, messages, &mut effects.freed));
         self.open_pages.changed(queue, &mut self.queues);
         effects.happened.push(Effect::Purged { queue, upto });
     }
@@ -410,7 +348,10 @@ impl ShardMachine {
     fn delete(&mut self, queue: QueueId, effects: &mut Effects) {
         self.gone.add(queue);
         self.passing.remove(&queue);
+        self.guards.remove(&queue);
+        self.outbound.queue_deleted(queue);
         let Some(mut removed) = self.queues.remove(&queue) else { return };
+        removed.drop_rules();
         // It may wait long for its turn, and its pages are counted no more.
         removed.close_pages();
         self.clearing.push_back((queue, removed));
@@ -431,10 +372,7 @@ impl ShardMachine {
         {
             let before = queue.len();
             queue.trim(queue.first().saturating_add(left - 1), |entry, messages| {
-                if entries.let_go(entry, messages) {
-                    entries.forget(entry);
-                    effects.freed.push(entry);
-                }
+                entries.release(entry, messages, &mut effects.freed)
             });
             left = left.saturating_sub(before - queue.len());
             if queue.is_empty() {
@@ -457,6 +395,11 @@ impl ShardMachine {
             is_clearing: !self.clearing.is_empty(),
             gone: self.gone.clone(),
             passing: self.passing.clone(),
+            clock: self.clock,
+            results: self.results.clone(),
+            outbound: self.outbound.clone(),
+            guards: self.guards.clone(),
+            transactions: self.transactions.clone(),
         }
     }
 
@@ -467,10 +410,10 @@ impl ShardMachine {
     /// [`Malformed`] where it is no such state.
     pub fn restore(from: &mut impl Fields, pages: Option<Arc<dyn PageStore>>) -> Result<Self, Malformed> {
         let format = from.u8("format")?;
-        if ![saved::FORMAT, saved::FORMAT_OF_WHOLE_RUNS, saved::FORMAT_WITH_GONE].contains(&format) {
+        if !(saved::FORMAT_OF_WHOLE_RUNS..=saved::FORMAT_WITH_RULES).contains(&format) {
             return Err(Malformed::Unknown { field: "format", value: format.into() });
         }
-        let mut machine = Self { deduplication: Deduplication::restore(from)?, pages, ..Self::default() };
+        let mut machine = Self { deduplication: Deduplication::restore(from)?, ..Self::new(pages) };
         for _ in 0..from.u64("queues")? {
             let id = from.u64("queue")?;
             let id = QueueId::new(id).ok_or(Malformed::Unknown { field: "queue", value: id })?;
@@ -480,32 +423,43 @@ impl ShardMachine {
                 return Err(Malformed::Unknown { field: "second queue", value: id.get() });
             }
         }
+        let mut left_out = Vec::new();
         for _ in 0..from.u64("entries")? {
             let entry = from.u64("entry")?;
             let count = from.u32("requests")?;
             let requests = (0..count).map(|_| from.u32("request")).collect::<Result<Vec<u32>, Malformed>>()?;
+            left_out.push((entry, requests));
+        }
+        if format >= saved::FORMAT_WITH_GONE {
+            machine.gone = Gone::restore(from)?;
+            machine.passing = restore_queues(from)?;
+        }
+        if format == saved::FORMAT_WITH_RULES {
+            machine.restore_rules(from)?;
+        }
+        for (entry, requests) in left_out {
             // An earlier version wrote those of a queue that was being cleared, which are not needed here.
             if machine.entries.needs(entry) {
                 machine.entries.leave_out(entry, requests);
             }
         }
-        if format == saved::FORMAT_WITH_GONE {
-            machine.gone = Gone::restore(from)?;
-            machine.passing = restore_queues(from)?;
-        }
         Ok(machine)
     }
-}
 
-/// Does something with each of these messages, in their order; it says whether the message is there. Behind one that is not, it
-/// goes on with the next that is: a range from elsewhere may claim billions.
-fn each(messages: &Numbers, queue: &mut Queue, mut act: impl FnMut(&mut Queue, u64) -> bool) {
-    for (first, count) in messages.ranges() {
-        let end = first.saturating_add(u64::from(*count));
-        let mut next = Some(*first);
-        while let Some(message) = next.filter(|message| *message < end) {
-            next = if act(queue, message) { Some(message + 1) } else { queue.next(message + 1) };
+    fn restore_rules(&mut self, from: &mut impl Fields) -> Result<(), Malformed> {
+        self.clock = from.u64("clock")?;
+        ensure(self.clock > 0, "clock", 0)?;
+        for queue in self.queues.values_mut() {
+            if from.u8("has rules")? > 0 {
+                queue.restore_rules(from, self.pages.clone())?;
+            }
         }
+        self.results = Results::restore(from)?;
+        self.outbound.restore(from, &mut self.entries)?;
+        self.guards = restore_list(from, "guards")?;
+        self.transactions = Transactions::restore(from)?;
+        self.transactions.prepared.values().for_each(|prepared| self.entries.hold(prepared.entry, 1));
+        Ok(())
     }
 }
 

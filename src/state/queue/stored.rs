@@ -3,29 +3,68 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use ferrymq_pages::PageStore;
 use ferrymq_wire::{Fields, Malformed};
 
 use crate::{
-    Unsettled,
+    QueueConfig, Unsettled, message,
     returns::Returns,
+    rules::{Amount, Rules},
     runs::{Location, Runs},
     saved::Pieces,
 };
 
-/// A queue: its messages by number. Numbers count up from 1 and are never used again; the order of the numbers is the
-/// queue's order.
+/// A queue: its messages by number. Numbers count up from 1 and are never used again; the order of the numbers is that
+/// of arrival.
 #[derive(Debug, Default, Clone)]
 pub struct Queue {
     runs: Runs,
     returns: Returns,
     /// The last message that has left alone. Not saved: where it counts, the gap that it has left tells it.
     passed: u64,
+    rules: Option<Box<Rules>>,
 }
 
 impl Queue {
     pub(crate) fn new(pages: Option<Arc<dyn PageStore>>) -> Self {
-        Self { runs: Runs::new(pages.clone()), returns: Returns::new(pages), passed: 0 }
+        Self { runs: Runs::new(pages.clone()), returns: Returns::new(pages), passed: 0, rules: None }
+    }
+
+    /// Whether it was ever configured, or has had a message with a time to live, a delay or a lock. Only then time matters to it.
+    #[must_use]
+    pub fn has_rules(&self) -> bool {
+        self.rules.is_some()
+    }
+
+    /// Returns its last configuration.
+    #[must_use]
+    pub fn config(&self) -> Option<&QueueConfig> {
+        self.rules()?.config.as_deref()
+    }
+
+    /// Returns the messages that prepared transactions settle.
+    pub fn locked(&self) -> impl Iterator<Item = u64> {
+        self.rules().into_iter().flat_map(|rules| rules.locks.keys().copied())
+    }
+
+    /// Returns how many deliveries of a message have failed. Only quorum queues and those with a delivery limit count them.
+    #[must_use]
+    pub fn failures(&self, number: u64) -> u32 {
+        self.rules().map_or(0, |rules| rules.failures.get(number))
+    }
+
+    /// Returns a stored message as it is delivered: with its failures as the delivery count.
+    #[must_use]
+    pub fn for_delivery(&self, number: u64, stored: Bytes) -> Bytes {
+        let failures = self.failures(number);
+        if failures > 0
+            && let Ok(mut counted) = message::decode(stored.clone())
+        {
+            counted.annotations.get_or_insert_default().delivery_count = failures;
+            return message::encoded(&counted);
+        }
+        stored
     }
 
     /// Messages, handed out ones too.
@@ -141,6 +180,53 @@ impl Queue {
         self.runs.len_upto(upto)
     }
 
+    pub(crate) fn rules(&self) -> Option<&Rules> {
+        self.rules.as_deref()
+    }
+
+    pub(crate) fn rules_mut(&mut self) -> Option<&mut Rules> {
+        self.rules.as_deref_mut()
+    }
+
+    pub(crate) fn make_rules(&mut self, pages: Option<&Arc<dyn PageStore>>) -> &mut Rules {
+        self.rules.get_or_insert_with(|| Box::new(Rules::new(pages.cloned())))
+    }
+
+    /// Only for a queue that is deleted.
+    pub(crate) fn drop_rules(&mut self) {
+        self.rules = None;
+    }
+
+    pub(crate) fn restore_rules(
+        &mut self,
+        from: &mut impl Fields,
+        pages: Option<Arc<dyn PageStore>>,
+    ) -> Result<(), Malformed> {
+        self.rules = Some(Box::new(Rules::restore(from, &self.runs, pages)?));
+        self.close_pages();
+        Ok(())
+    }
+
+    pub(crate) fn configure(&mut self, config: Arc<QueueConfig>, pages: Option<Arc<dyn PageStore>>, now: u64) {
+        self.rules.get_or_insert_with(|| Box::new(Rules::new(pages))).configure(config, &self.runs, now);
+    }
+
+    pub(crate) fn is_locked(&self, number: u64) -> bool {
+        self.rules().is_some_and(|rules| rules.locks.contains_key(&number))
+    }
+
+    pub(crate) fn refuses(&self, more: Amount) -> bool {
+        self.rules().is_some_and(|rules| rules.refuses(self.len(), more))
+    }
+
+    pub(crate) fn time_of(&self, number: u64) -> Option<u64> {
+        self.runs.time_of(number)
+    }
+
+    pub(crate) fn use_ordinal(&mut self, entry: u64) -> Location {
+        self.runs.use_ordinal(entry)
+    }
+
     pub(crate) fn skip(&mut self, upto: u64) {
         self.runs.skip(upto);
     }
@@ -167,11 +253,18 @@ impl Queue {
         let entry = self.runs.remove(number)?;
         self.passed = self.passed.max(number);
         self.returns.set(number, 0);
+        if let Some(rules) = &mut self.rules {
+            rules.removed(number, self.runs.len() == 0);
+        }
         Some(entry)
     }
 
     /// Removes all messages up to a number, and tells of each entry how many of its messages went.
     pub(crate) fn trim(&mut self, upto: u64, went: impl FnMut(u64, u32)) {
+        if let Some(rules) = &mut self.rules {
+            let all = std::iter::successors(self.runs.next(0), |number| self.runs.next(number + 1));
+            all.take_while(|number| *number <= upto).for_each(|number| rules.removed(number, false));
+        }
         self.runs.trim(upto, went);
         self.returns.trim(upto);
     }
@@ -183,6 +276,9 @@ impl Queue {
         // Returned twice by who held it once, it came back once.
         if self.returns(number) == before {
             self.returns.set(number, before.saturating_add(1));
+            if let Some(rules) = &mut self.rules {
+                rules.release(number);
+            }
         }
         true
     }
@@ -194,13 +290,16 @@ impl Queue {
 
     /// Pages whose rows are in memory as they are.
     pub(crate) fn unpacked_pages(&self) -> usize {
-        self.runs.unpacked_pages() + self.returns.unpacked_pages()
+        self.runs.unpacked_pages() + self.returns.unpacked_pages() + self.rules().map_or(0, Rules::unpacked_pages)
     }
 
     /// Packs all pages, which changes nothing of what the queue has.
     pub(crate) fn close_pages(&mut self) {
         self.runs.close_pages();
         self.returns.close_pages();
+        if let Some(rules) = &mut self.rules {
+            rules.close_pages();
+        }
     }
 
     pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
@@ -215,7 +314,7 @@ impl Queue {
     ) -> Result<Self, Malformed> {
         let runs = Runs::restore(from, format, pages.clone())?;
         let returns = Returns::restore(from, pages)?;
-        let mut queue = Self { passed: runs.last_gap(), runs, returns };
+        let mut queue = Self { passed: runs.last_gap(), runs, returns, rules: None };
         // Its shard counts only those that are opened from now on.
         queue.close_pages();
         Ok(queue)

@@ -27,7 +27,9 @@ pub struct Consumer {
 
 #[derive(Debug)]
 pub(super) struct Attached {
-    consumer: Consumer,
+    pub(super) consumer: Consumer,
+    /// Who has a lower one was attached earlier.
+    pub(super) since: u64,
     /// As many messages as the holdings have for it.
     held: u32,
     /// The most that it has held since it settled something. Its prefetch does not tell: it may have none, or be paused.
@@ -47,7 +49,7 @@ impl Attached {
         (Reverse(self.consumer.priority), self.turn)
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         !self.is_resting
             && self.under_way.leaves_room_in(self.consumer.window)
             && self.consumer.prefetch.is_none_or(|prefetch| self.held < u32::from(prefetch))
@@ -67,6 +69,7 @@ impl Dispatcher {
         if other.is_some_and(|other| other.consumer.exclusive || consumer.exclusive) {
             return false;
         }
+        let since = self.consumers.get(&key).map_or(self.turn, |attached| attached.since);
         self.detach(key);
         self.turn += 1;
         let (held, turn) = (self.holdings.count(key), self.turn);
@@ -74,7 +77,7 @@ impl Dispatcher {
         if is_resting {
             self.resting.insert(key);
         }
-        let attached = Attached { consumer, held, most_held: held, returns: 0, is_resting, under_way, turn };
+        let attached = Attached { consumer, since, held, most_held: held, returns: 0, is_resting, under_way, turn };
         if attached.has_room() {
             self.with_room.insert(attached.place(), key);
         }

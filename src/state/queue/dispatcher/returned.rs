@@ -1,4 +1,4 @@
-//! Messages that are ready again: a bit for each, as all of a long queue may be.
+//! Messages that are ready again, or hidden: a bit for each, as all of a long queue may be.
 
 use std::collections::BTreeMap;
 
@@ -7,15 +7,19 @@ use std::collections::BTreeMap;
 pub(super) struct Returned {
     /// By the number, divided by 64. None is 0.
     words: BTreeMap<u64, u64>,
+    len: u64,
 }
 
 impl Returned {
     pub(super) fn insert(&mut self, message: u64) {
-        *self.words.entry(message / 64).or_default() |= 1_u64 << (message % 64);
+        let word = self.words.entry(message / 64).or_default();
+        self.len += (!*word >> (message % 64)) & 1;
+        *word |= 1_u64 << (message % 64);
     }
 
     pub(super) fn remove(&mut self, message: u64) {
         let Some(word) = self.words.get_mut(&(message / 64)) else { return };
+        self.len -= (*word >> (message % 64)) & 1;
         *word &= !(1_u64 << (message % 64));
         if *word == 0 {
             self.words.remove(&(message / 64));
@@ -24,6 +28,18 @@ impl Returned {
 
     pub(super) fn first(&self) -> Option<u64> {
         self.words.first_key_value().map(|(index, word)| *index * 64 + u64::from(word.trailing_zeros()))
+    }
+
+    pub(super) fn last(&self) -> Option<u64> {
+        self.words.last_key_value().map(|(index, word)| *index * 64 + u64::from(63 - word.leading_zeros()))
+    }
+
+    pub(super) fn contains(&self, message: u64) -> bool {
+        self.words.get(&(message / 64)).is_some_and(|word| (word >> (message % 64)) & 1 == 1)
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len
     }
 
     /// Those up to this one, in order.

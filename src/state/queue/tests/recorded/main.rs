@@ -5,10 +5,12 @@
 //! that version made of it. Neither is ever changed. Before a version is released, its own are recorded:
 //!
 //! ```text
-//! cargo test -p ferrymq-queue --test recorded -- --ignored record
+//! cargo test -p ferrymq-queue --test recorded -- --ignored --exact record
 //! ```
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails where something is not as it should be")]
+
+mod level_9;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -17,8 +19,8 @@ use std::path::{Path, PathBuf};
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
 use ferrymq_queue::{
-    CommandWriter, Effect, Effects, EntryMetadata, Outcome, QueueId, Request, ShardMachine, Unsettled, decode_message,
-    decode_outcomes, encode_request,
+    CommandResult, CommandWriter, Effect, Effects, EntryMetadata, Outcome, QueueId, Request, ShardMachine,
+    TransactionState, Unsettled, decode_message, decode_outcomes, encode_request,
 };
 use ferrymq_wire::Reader;
 
@@ -51,16 +53,19 @@ fn every_version_makes_the_same_of_a_log() {
 #[ignore = "writes what this version makes, before it is released"]
 fn record() {
     let path = Path::new(FOLDER).join(concat!(env!("CARGO_PKG_VERSION"), ".log"));
+    record_as(&path, &story());
+}
+
+fn record_as(path: &Path, log: &[Entry]) {
     assert!(!path.exists(), "{} is recorded already", path.display());
-    let log = story();
     let mut text = String::new();
-    for Entry { at, bytes } in &log {
+    for Entry { at, bytes } in log {
         write!(text, "{} {} {} ", at.entry, at.term, at.time).unwrap();
         bytes.iter().for_each(|byte| write!(text, "{byte:02x}").unwrap());
         text.push('\n');
     }
-    fs::write(&path, text).unwrap();
-    fs::write(path.with_extension("state"), replay(&log, Way::Plain)).unwrap();
+    fs::write(path, text).unwrap();
+    fs::write(path.with_extension("state"), replay(log, Way::Plain)).unwrap();
 }
 
 fn read(path: &Path) -> Vec<Entry> {
@@ -98,13 +103,7 @@ fn replay(log: &[Entry], way: Way) -> String {
         kept.push((at.entry, bytes.clone()));
         kept.retain(|(entry, _)| machine.needs(*entry));
         if way == Way::Snapshots {
-            let mut saved = Vec::new();
-            let written: Result<(), std::io::Error> = machine.save().write(&mut |piece| {
-                saved.extend_from_slice(piece);
-                Ok(())
-            });
-            written.unwrap();
-            machine = ShardMachine::restore(&mut Reader::new(saved.into()), None).unwrap();
+            machine = ShardMachine::restore(&mut Reader::new(saved(&machine).into()), None).unwrap();
         }
         if way == Way::Compacted {
             kept.iter_mut().for_each(|(entry, bytes)| *bytes = machine.compact(*entry, bytes.clone()).unwrap());
@@ -126,6 +125,16 @@ fn replay(log: &[Entry], way: Way) -> String {
     text
 }
 
+fn saved(machine: &ShardMachine) -> Vec<u8> {
+    let mut saved = Vec::new();
+    let written: Result<(), std::io::Error> = machine.save().write(&mut |piece| {
+        saved.extend_from_slice(piece);
+        Ok(())
+    });
+    written.unwrap();
+    saved
+}
+
 // In words of these files, which stay, and not in those of the code.
 
 fn outcome(outcome: &Outcome) -> String {
@@ -134,6 +143,26 @@ fn outcome(outcome: &Outcome) -> String {
         Outcome::OutOfOrder { expected } => format!("refused until {expected}"),
         Outcome::Missed { queues } => format!("applied but for queues {queues:?}, which are gone"),
         Outcome::Earlier { than } => format!("refused as run {than} is known"),
+        Outcome::Answered { results, .. } => results.iter().map(result).collect::<Vec<_>>().join(" and "),
+    }
+}
+
+fn result(result: &CommandResult) -> String {
+    match result {
+        CommandResult::Full { queue, ordinals } => {
+            format!("queue {queue} refused {:?}", Vec::from_iter(ordinals.iter()))
+        }
+        CommandResult::Forwarded(receipt) => format!("forwarded to queue {}", receipt.flow.queue()),
+        CommandResult::Transaction { id, state } => {
+            let state = match state {
+                TransactionState::Prepared { .. } => "prepared",
+                TransactionState::Refused(_) => "refused",
+                TransactionState::Committed(_) => "committed",
+                TransactionState::Aborted => "aborted",
+                TransactionState::Finished => "finished",
+            };
+            format!("transaction {} {state}", id.number)
+        }
     }
 }
 
@@ -145,6 +174,8 @@ fn happened(effect: &Effect) -> String {
             format!("queue {queue}: {message} came back from node {node}, having come back {returns} times before")
         }
         Effect::Purged { queue, upto } => format!("queue {queue}: purged up to {upto}"),
+        Effect::Configured { queue } => format!("queue {queue}: configured"),
+        Effect::Unlocked { queue, message } => format!("queue {queue}: {message} is unlocked"),
         Effect::Deleted { queue } => format!("queue {queue}: deleted"),
         Effect::Kept { queue, term } => format!("queue {queue}: kept, as the leader of term {term} leads no more"),
     }

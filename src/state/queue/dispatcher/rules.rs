@@ -1,0 +1,76 @@
+//! What the dispatcher does only for a queue that has rules.
+
+use std::{collections::BTreeMap, iter::successors, mem};
+
+use super::{
+    Dispatcher, Enforcement,
+    selection::{Selection, View},
+};
+use crate::{Queue, rules::Rules};
+
+impl Dispatcher {
+    /// Sets the time, which never runs back: [`ShardMachine::now`](crate::ShardMachine::now). For a queue that
+    /// [has rules](Queue::has_rules), call this before each dispatch or get, and [`Dispatcher::enforce`] behind it.
+    pub fn advance(&mut self, now: u64) {
+        self.now = self.now.max(now);
+    }
+
+    /// Hides and returns what has expired or is beyond the queue's length. The leader must know who holds what, and must have
+    /// dispatched first: what a consumer has room for is not dropped. Where there is much, it goes on once a part was removed.
+    pub fn enforce(&mut self, queue: &Queue) -> Enforcement {
+        self.follow_rules(queue);
+        let Some((selection, view)) = self.selection(queue) else { return Enforcement::default() };
+        let mut found = selection.enforce(view);
+        // Other messages would go in the place of those in a lost page, on every replica.
+        if view.rules.is_broken() {
+            return Enforcement::default();
+        }
+        found.deadline = found.deadline.into_iter().chain(self.takeover.filter(|at| *at > self.now)).min();
+        found
+    }
+
+    /// Notes that a transaction no longer locks a message. It is ready unless somebody holds it.
+    pub fn unlocked(&mut self, message: u64) {
+        if message < self.cursor && !self.holdings.has(message) {
+            self.returned.insert(message);
+        }
+    }
+
+    /// Brings the selection up to date. A queue never loses its rules, so the plain cursor is given up for good.
+    pub(super) fn follow_rules(&mut self, queue: &Queue) {
+        let Some(rules) = queue.rules() else { return };
+        let selection = self.selection.get_or_insert_with(|| {
+            let mut selection = Box::<Selection>::default();
+            let cursor = mem::replace(&mut self.cursor, u64::MAX);
+            let passed =
+                successors(queue.next(0), |message| queue.next(message + 1)).take_while(|message| *message < cursor);
+            let purged = passed.filter(|message| !self.holdings.has(*message) && !self.returned.contains(*message));
+            purged.for_each(|message| selection.hide(rules, message));
+            selection
+        });
+        selection
+            .follow(View { queue, rules, holdings: &self.holdings, now: self.now }, &mem::take(&mut self.returned));
+    }
+
+    pub(super) fn selection<'a>(&'a mut self, queue: &'a Queue) -> Option<(&'a mut Selection, View<'a>)> {
+        let selection = self.selection.as_deref_mut()?;
+        Some((selection, View { queue, rules: queue.rules()?, holdings: &self.holdings, now: self.now }))
+    }
+
+    pub(super) fn is_hidden(&self, message: u64) -> bool {
+        self.selection.as_ref().is_some_and(|selection| selection.hidden.contains(message))
+    }
+
+    /// Returns messages that must have been delivered, as a later one of their lane is held. In a LIFO queue nothing shows that.
+    pub(super) fn passed_in_lanes(&self, queue: &Queue, rules: &Rules, most: usize) -> Vec<u64> {
+        let mut held: Vec<u64> = self.holdings.messages().filter(|_| !rules.is_lifo()).collect();
+        held.sort_unstable();
+        let mut last = BTreeMap::new();
+        last.extend(held.into_iter().map(|message| (rules.lanes.lane_of(message), message)));
+        let passed = last.into_iter().flat_map(|(lane, last)| {
+            let next = move |from| rules.lanes.next(queue, lane, from).filter(|message| *message < last);
+            successors(next(0), move |message| next(message + 1))
+        });
+        passed.take(most).collect()
+    }
+}

@@ -1,0 +1,195 @@
+//! Dead letters and delayed messages on their way to other queues, exactly once: docs/decisions/0063.
+//!
+//! ```text
+//!   source shard                                                   target shard
+//!   schedule of its origin ── Route ──> flow to a queue ── Forward ──> guard ──> queue
+//!            ^                               │ Complete  <── Receipt ────┘
+//!            └──── at-least-once, refused ───┘
+//! ```
+//!
+//! | file | what is in it |
+//! |---|---|
+//! | `letter.rs` | a message on its way, and a schedule of them |
+//! | `flow.rs` | flows, and the guards that take each of their messages once |
+//! | `batch.rs` | what the leader reads, routes and sends |
+
+pub(crate) mod batch;
+pub(crate) mod flow;
+pub(crate) mod letter;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use ferrymq_pages::{PageStore, Table};
+use ferrymq_wire::{Fields, Malformed, Write};
+
+use self::letter::{Letter, Schedule};
+use crate::{
+    Flow, QueueConfig, QueueId,
+    entries::Entries,
+    rules::Amount,
+    saved::Pieces,
+    values::{ensure, read_value, restore_rows, save_rows, write_value},
+};
+
+/// No shard counts so far; a saved state that claims less leaves room to count on.
+const MAX_SEQUENCE: u64 = 1 << 62;
+
+/// A queue from which messages are on their way. It is remembered until the last has arrived, also beyond its deletion.
+#[derive(Debug, Clone)]
+pub(crate) struct Origin {
+    /// Its last configuration that had a dead-letter exchange.
+    pub(crate) config: Option<Arc<QueueConfig>>,
+    /// Changes whenever letters leave its schedules, whose keys may then be used again.
+    pub(crate) version: u64,
+    /// These are still in the queue, so they are counted, compacted and deleted with it.
+    pub(crate) delayed: Schedule,
+    pub(crate) dead: Schedule,
+    /// Its letters in `dead` and in flows: each keeps its entry by itself.
+    pub(crate) pinned: Amount,
+}
+
+impl Origin {
+    fn new(version: u64, pages: Option<Arc<dyn PageStore>>) -> Self {
+        let (delayed, dead) = (Schedule::new(pages.clone()), Schedule::new(pages));
+        Self { config: None, version, delayed, dead, pinned: Amount::default() }
+    }
+
+    pub(crate) fn schedule(&mut self, is_delayed: bool) -> &mut Schedule {
+        if is_delayed { &mut self.delayed } else { &mut self.dead }
+    }
+
+    /// Returns when the next letter is due, and whether it is a delayed message.
+    pub(crate) fn next_due(&self) -> Option<(u64, bool)> {
+        let delayed = self.delayed.next_due().map(|due| (due, true));
+        self.dead.next_due().map(|due| (due, false)).into_iter().chain(delayed).min()
+    }
+}
+
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Outbound {
+    /// The last number that was used as a sequence or a version.
+    sequence: u64,
+    pub(crate) origins: BTreeMap<QueueId, Origin>,
+    /// Letters by sequence. None is empty.
+    pub(crate) flows: BTreeMap<Flow, Table<Letter>>,
+    pinned: Entries,
+    pages: Option<Arc<dyn PageStore>>,
+}
+
+impl Outbound {
+    pub(crate) fn new(pages: Option<Arc<dyn PageStore>>) -> Self {
+        Self { pages, ..Self::default() }
+    }
+
+    pub(crate) fn next_sequence(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+
+    /// Returns an origin, which is made where it is not there.
+    pub(crate) fn origin(&mut self, queue: QueueId) -> &mut Origin {
+        self.origins.entry(queue).or_insert_with(|| {
+            self.sequence += 1;
+            Origin::new(self.sequence, self.pages.clone())
+        })
+    }
+
+    /// Schedules a new dead letter, which is due at once.
+    pub(crate) fn add_dead(&mut self, letter: Letter, config: &Arc<QueueConfig>, entries: &mut Entries) {
+        let origin = self.pin(&letter, entries);
+        origin.config.get_or_insert_with(|| config.clone());
+        origin.dead.insert(letter.time, letter);
+    }
+
+    /// Appends a copy of a letter to a flow.
+    pub(crate) fn send(&mut self, flow: Flow, letter: Letter, entries: &mut Entries) {
+        self.pin(&letter, entries);
+        let key = self.next_sequence();
+        self.flows.entry(flow).or_insert_with(|| Table::new(self.pages.clone())).push(Letter { key, ..letter });
+    }
+
+    fn pin(&mut self, letter: &Letter, entries: &mut Entries) -> &mut Origin {
+        entries.hold(letter.place.entry, 1);
+        self.pinned.hold(letter.place.entry, 1);
+        let origin = self.origin(letter.origin);
+        origin.pinned = origin.pinned.plus(Amount::one(letter.bytes.into()));
+        origin
+    }
+
+    pub(crate) fn unpin(&mut self, letter: &Letter, entries: &mut Entries, freed: &mut Vec<u64>) {
+        entries.release(letter.place.entry, 1, freed);
+        self.pinned.let_go(letter.place.entry, 1);
+        let origin = self.origin(letter.origin);
+        origin.pinned = origin.pinned.minus(Amount::one(letter.bytes.into()));
+        self.forget_if_idle(letter.origin);
+    }
+
+    pub(crate) fn forget_if_idle(&mut self, queue: QueueId) {
+        if self.origins.get(&queue).is_some_and(|origin| origin.pinned.messages == 0 && origin.delayed.rows.is_empty())
+        {
+            self.origins.remove(&queue);
+        }
+    }
+
+    pub(crate) fn queue_deleted(&mut self, queue: QueueId) {
+        if let Some(origin) = self.origins.get_mut(&queue) {
+            origin.delayed = Schedule::new(self.pages.clone());
+            self.forget_if_idle(queue);
+        }
+    }
+
+    /// Whether a letter that has left its queue lies in this entry.
+    pub(crate) fn pins(&self, entry: u64) -> bool {
+        self.pinned.needs(entry)
+    }
+
+    pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
+        out.fields().write_u64(self.sequence);
+        out.fields().write_u64(self.origins.len() as u64);
+        for (queue, origin) in &self.origins {
+            write_value(&(queue, origin.version, origin.config.as_deref()), out.fields());
+            save_rows(&origin.delayed.rows, out)?;
+            save_rows(&origin.dead.rows, out)?;
+        }
+        out.fields().write_u64(self.flows.len() as u64);
+        self.flows.iter().try_for_each(|(flow, letters)| {
+            write_value(flow, out.fields());
+            save_rows(letters, out)
+        })
+    }
+
+    /// Fills an empty one, and counts its letters in `entries`.
+    pub(crate) fn restore(&mut self, from: &mut impl Fields, entries: &mut Entries) -> Result<(), Malformed> {
+        self.sequence = from.u64("sequence")?;
+        ensure(self.sequence <= MAX_SEQUENCE, "sequence", self.sequence)?;
+        for _ in 0..from.u64("origins")? {
+            let (queue, version, config): (QueueId, u64, Option<QueueConfig>) = read_value(from, "origin")?;
+            let mut origin = Origin { config: config.map(Arc::new), ..Origin::new(version, self.pages.clone()) };
+            restore_rows(from, "delayed message", &mut origin.delayed.rows, |letter| letter.origin == queue)?;
+            ensure(self.origins.insert(queue, origin).is_none(), "second origin", queue.get())?;
+            self.origin(queue).dead.rows = self.restore_pinned(from, entries, |letter| letter.origin == queue)?;
+        }
+        let last = self.sequence;
+        for _ in 0..from.u64("flows")? {
+            let flow: Flow = read_value(from, "flow")?;
+            let letters = self.restore_pinned(from, entries, |letter| letter.key <= last)?;
+            ensure(!letters.is_empty() && self.flows.insert(flow, letters).is_none(), "flow", flow.queue().get())?;
+        }
+        Ok(())
+    }
+
+    fn restore_pinned(
+        &mut self,
+        from: &mut impl Fields,
+        entries: &mut Entries,
+        accepts: impl Fn(&Letter) -> bool,
+    ) -> Result<Table<Letter>, Malformed> {
+        let mut letters = Table::new(self.pages.clone());
+        restore_rows(from, "letter", &mut letters, |letter: &Letter| {
+            let is_valid = self.origins.contains_key(&letter.origin) && accepts(letter);
+            self.pin(letter, entries);
+            is_valid
+        })?;
+        Ok(letters)
+    }
+}

@@ -1,0 +1,189 @@
+//! What a leader does with outbound messages while the shard is not locked: it reads them, and then routes or sends them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use ferrymq_core::Message;
+use serde::{Deserialize, Serialize};
+
+use super::{Outbound, letter::Letter};
+use crate::{
+    Flow, Incarnation, OpenedEntry, Publish, QueueConfig, QueueId, Receipt, Target, dead_letter, decode_message,
+};
+
+/// A batch ends with so many messages, or with the one that reaches so many bytes.
+const BATCH_MESSAGES: usize = 8192;
+const BATCH_BYTES: usize = 2 << 20;
+/// Sizes are estimates until the messages are read. No further entry is wanted beyond so many bytes.
+const READ_BYTES: usize = 2 * BATCH_BYTES;
+/// Routes end with the message that reaches so many copies: the shard is locked while they are recorded.
+const ROUTED_COPIES: usize = 32_768;
+
+#[derive(Debug)]
+struct Item {
+    letter: Letter,
+    config: Option<Arc<QueueConfig>>,
+    stored: Option<Bytes>,
+}
+
+impl Item {
+    /// Returns the message as it goes out; none where it could not be read.
+    fn message(&self) -> Option<Message> {
+        let mut message = decode_message(self.stored.clone()?).ok()?;
+        if let Some(reason) = self.letter.reason.death() {
+            return dead_letter(message, self.config.as_deref()?, reason, self.letter.time);
+        }
+        let annotations = message.annotations.get_or_insert_default();
+        (annotations.delay, annotations.was_delayed) = (None, true);
+        Some(message)
+    }
+}
+
+/// Marks a [`Batch`] of messages that are due to be routed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Due {
+    pub(crate) origin: QueueId,
+    pub(crate) version: u64,
+    pub(crate) is_delayed: bool,
+}
+
+/// The first outbound messages that are [`Due`] in a queue, or that wait in a [`Flow`]. It has one at least.
+#[derive(Debug)]
+pub struct Batch<K> {
+    kind: K,
+    items: Vec<Item>,
+    /// The positions of the items, by the entries that were not supplied yet.
+    unread: BTreeMap<u64, Vec<usize>>,
+    /// The entries of so many of the first items were supplied.
+    read: usize,
+    read_bytes: usize,
+}
+
+impl<K> Batch<K> {
+    pub(crate) fn new(kind: K, letters: impl Iterator<Item = Letter>, outbound: &Outbound) -> Option<Self> {
+        let mut batch = Self { kind, items: Vec::new(), unread: BTreeMap::new(), read: 0, read_bytes: 0 };
+        let mut bytes = 0;
+        for letter in letters.take(BATCH_MESSAGES) {
+            let config = outbound.origins.get(&letter.origin).and_then(|origin| origin.config.clone());
+            batch.unread.entry(letter.place.entry).or_default().push(batch.items.len());
+            batch.items.push(Item { letter, config, stored: None });
+            bytes += letter.bytes as usize;
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
+        // The letters of a lost page would be passed over, and their target would never take them.
+        let is_broken = outbound.pages.as_ref().is_some_and(|pages| pages.is_broken());
+        (!batch.items.is_empty() && !is_broken).then_some(batch)
+    }
+
+    /// Returns the entries of the log that are to be supplied next, in that order; none once it has enough. Who stops earlier gets a
+    /// shorter batch.
+    pub fn wanted(&self) -> impl Iterator<Item = u64> {
+        let rest = self.items.get(self.read..).filter(|_| self.read == 0 || self.read_bytes < READ_BYTES);
+        let mut named = BTreeSet::new();
+        let entries = rest.into_iter().flatten().map(|item| item.letter.place.entry);
+        entries.filter(move |entry| self.unread.contains_key(entry) && named.insert(*entry))
+    }
+
+    /// Copies its messages out of an entry, which need not stay in memory. An entry that is nowhere is supplied as an empty one.
+    pub fn supply(&mut self, entry: u64, opened: &OpenedEntry) {
+        for position in self.unread.remove(&entry).unwrap_or_default() {
+            if let Some(Item { letter, stored, .. }) = self.items.get_mut(position)
+                && let Some(message) = opened.message(letter.origin, letter.place.ordinal)
+            {
+                self.read_bytes += message.len();
+                *stored = Some(Bytes::copy_from_slice(message));
+            }
+        }
+        while self.items.get(self.read).is_some_and(|item| !self.unread.contains_key(&item.letter.place.entry)) {
+            self.read += 1;
+        }
+    }
+}
+
+impl Batch<Due> {
+    /// Routes the messages that were read; `source` is this shard as it is now. `route` gets each as it goes out, and for a dead letter
+    /// the queue that it died in; it leaves out targets of dead letters that are [a cycle](crate::is_cycle). A message that cannot be
+    /// read is tried again later.
+    pub fn route(
+        self,
+        source: Incarnation,
+        mut route: impl FnMut(&Message, Option<&QueueConfig>) -> Vec<Target>,
+    ) -> Routes {
+        let (mut letters, mut copies) = (Vec::new(), 0);
+        for item in self.items.iter().take(self.read) {
+            let died_in = item.config.as_deref().filter(|_| !self.kind.is_delayed);
+            let targets = item.message().map(|message| {
+                let mut targets = item.letter.only.map_or_else(|| route(&message, died_in), |only| vec![only]);
+                targets.sort_unstable();
+                targets.dedup();
+                copies += targets.len();
+                targets
+            });
+            letters.push((item.letter.key, targets));
+            if copies >= ROUTED_COPIES {
+                break;
+            }
+        }
+        Routes { due: self.kind, source, letters }
+    }
+}
+
+impl Batch<Flow> {
+    /// Returns the messages that were read, for the target's shard. None where the first cannot be read: nothing may overtake it.
+    #[must_use]
+    pub fn ship(self) -> Option<Shipment> {
+        let (mut sequences, mut publishes, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for item in &self.items {
+            let Some(message) = item.message() else { break };
+            let publish = Publish::new(vec![self.kind.target], &message);
+            bytes += publish.size();
+            if bytes > BATCH_BYTES && !publishes.is_empty() {
+                break;
+            }
+            sequences.push(item.letter.key);
+            publishes.push(publish);
+        }
+        (!publishes.is_empty()).then_some(Shipment { flow: self.kind, sequences, publishes })
+    }
+
+    /// Returns the receipt for a target queue that is deleted. Nothing needs to be read for it.
+    #[must_use]
+    pub fn gone(self) -> Receipt {
+        let upto = self.items.last().map_or(0, |item| item.letter.key);
+        Receipt { flow: self.kind, upto, refused: BTreeSet::new(), is_gone: true }
+    }
+}
+
+/// Where the messages of a batch go, for [`CommandWriter::route`](crate::CommandWriter::route).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Routes {
+    pub(crate) due: Due,
+    pub(crate) source: Incarnation,
+    /// Keys in the schedule, and targets; none for a message that could not be read.
+    pub(crate) letters: Vec<(u64, Option<Vec<Target>>)>,
+}
+
+impl Routes {
+    /// Returns how many of the messages could not be read.
+    #[must_use]
+    pub fn unreadable(&self) -> usize {
+        self.letters.iter().filter(|(_, targets)| targets.is_none()).count()
+    }
+
+    pub(crate) fn copies(&self) -> usize {
+        self.letters.iter().map(|(_, targets)| targets.as_ref().map_or(0, Vec::len).max(1)).sum()
+    }
+}
+
+/// The first messages of a flow, for [`CommandWriter::forward`](crate::CommandWriter::forward).
+#[derive(Debug, Clone)]
+pub struct Shipment {
+    pub(crate) flow: Flow,
+    pub(crate) sequences: Vec<u64>,
+    pub(crate) publishes: Vec<Publish>,
+}

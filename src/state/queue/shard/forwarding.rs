@@ -1,0 +1,155 @@
+//! How a shard lists, routes, takes and completes outbound messages.
+
+use std::{collections::BTreeSet, mem};
+
+use ferrymq_pages::At;
+
+use super::{
+    Applying, Effects, ShardMachine,
+    storing::{Admission, Stored},
+};
+use crate::{
+    Batch, Due, Flow, Publish, QueueConfig, QueueId, Receipt, Routes, operation::Reason, outbound::letter::Letter,
+};
+
+/// Milliseconds after which a letter that nobody took is tried again.
+const RETRY_AFTER: u64 = 30_000;
+
+impl ShardMachine {
+    /// Returns the queues, deleted ones too, that have dead letters or delayed messages to be routed, each with the time at which its
+    /// first is due by [`ShardMachine::now`].
+    pub fn scheduled(&self) -> impl Iterator<Item = (QueueId, u64)> {
+        self.outbound.origins.iter().filter_map(|(queue, origin)| Some((*queue, origin.next_due()?.0)))
+    }
+
+    /// Returns the first messages of a queue that are due to be routed.
+    #[must_use]
+    pub fn due(&self, queue: QueueId, now: u64) -> Option<Batch<Due>> {
+        let origin = self.outbound.origins.get(&queue)?;
+        let (_, is_delayed) = origin.next_due()?;
+        let schedule = if is_delayed { &origin.delayed } else { &origin.dead };
+        let letters = schedule.rows.iter().take_while(|letter| letter.due() <= self.now(now));
+        Batch::new(Due { origin: queue, version: origin.version, is_delayed }, letters, &self.outbound)
+    }
+
+    /// Returns the flows in which routed messages wait.
+    pub fn flows(&self) -> impl Iterator<Item = Flow> {
+        self.outbound.flows.keys().copied()
+    }
+
+    /// Returns the first messages of a flow. They stay the first until their receipt is applied.
+    #[must_use]
+    pub fn pending(&self, flow: Flow) -> Option<Batch<Flow>> {
+        Batch::new(flow, self.outbound.flows.get(&flow)?.iter(), &self.outbound)
+    }
+
+    /// Returns how many messages have left their queues and are not known to have arrived. A delayed message counts in its internal
+    /// queue until it is routed.
+    #[must_use]
+    pub fn outbound(&self) -> u64 {
+        self.outbound.origins.values().map(|origin| origin.pinned.messages).sum()
+    }
+
+    pub(super) fn route(&mut self, routes: Routes, effects: &mut Effects) {
+        let Routes { due: Due { origin: queue, version, is_delayed }, source, letters } = routes;
+        if self.outbound.origins.get(&queue).is_none_or(|origin| origin.version != version) {
+            return;
+        }
+        self.outbound.origin(queue).version = self.outbound.next_sequence();
+        effects.has_outbound = true;
+        for (key, targets) in letters {
+            let Some(letter) = self.outbound.origin(queue).schedule(is_delayed).remove(key) else { continue };
+            let stored = self.queues.get(&queue);
+            if is_delayed && !stored.is_some_and(|stored| stored.contains(letter.number)) {
+                continue;
+            }
+            // Nobody could ever get rid of the unroutable letters of a deleted queue.
+            let needs_target = stored.is_some() && self.retries(&letter);
+            let Some(targets) = targets.filter(|targets| !(targets.is_empty() && needs_target)) else {
+                self.retry(letter, is_delayed);
+                continue;
+            };
+            effects.dropped += u64::from(targets.is_empty());
+            for &target in &targets {
+                let only = if targets.len() > 1 { Some(target) } else { letter.only };
+                self.outbound.send(Flow { target, source }, Letter { only, ..letter }, &mut self.entries);
+            }
+            if is_delayed {
+                self.settle(queue, effects, |settling, stored| {
+                    settling.remove(stored, letter.number, Reason::Done);
+                });
+            } else {
+                self.outbound.unpin(&letter, &mut self.entries, &mut effects.freed);
+            }
+        }
+        self.outbound.forget_if_idle(queue);
+    }
+
+    pub(super) fn forward(
+        &mut self,
+        flow: Flow,
+        sequences: &[u64],
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) -> Receipt {
+        let (upto, is_gone) = (sequences.last().copied().unwrap_or(0), self.is_gone(flow.queue()));
+        let mut receipt = Receipt { flow, upto, refused: BTreeSet::new(), is_gone };
+        if is_gone {
+            return receipt;
+        }
+        let mut guard = mem::take(self.guards.entry(flow.queue()).or_default().entry(flow.source).or_default());
+        // The source of a replayed shipment has not recorded the receipts before it.
+        if !applying.is_replayed {
+            guard.forget_before(sequences.first().copied().unwrap_or(0));
+        }
+        for (publish, &sequence) in publishes.drain(..sequences.len().min(publishes.len())).zip(sequences) {
+            if sequence > guard.upto {
+                guard.upto = sequence;
+                for target in publish.targets {
+                    // One that the queue has dead-lettered in its turn is on its way, and must not be sent again.
+                    if self.store(target, &publish.message, Admission::IfRoom, applying) == Stored::Refused {
+                        guard.refused.insert(sequence);
+                    }
+                }
+            } else {
+                self.pass_over(&publish, applying);
+            }
+            if guard.may_have_refused(sequence) {
+                receipt.refused.insert(sequence);
+            }
+        }
+        self.guards.entry(flow.queue()).or_default().insert(flow.source, guard);
+        receipt
+    }
+
+    pub(super) fn complete(&mut self, receipt: &Receipt, effects: &mut Effects) {
+        let Some(mut letters) = self.outbound.flows.remove(&receipt.flow) else { return };
+        effects.has_outbound = true;
+        while letters.look(At::FIRST, |letter| letter.key <= receipt.upto) == Some(true)
+            && let Some(letter) = letters.pop_front()
+        {
+            let is_refused = receipt.refused.contains(&letter.key);
+            if (is_refused || (receipt.is_gone && letter.only.is_none())) && self.retries(&letter) {
+                self.retry(letter, false);
+            } else {
+                effects.dropped += u64::from(is_refused || receipt.is_gone);
+                self.outbound.unpin(&letter, &mut self.entries, &mut effects.freed);
+            }
+        }
+        if !letters.is_empty() {
+            self.outbound.flows.insert(receipt.flow, letters);
+        }
+    }
+
+    fn retries(&self, letter: &Letter) -> bool {
+        let config = match self.queues.get(&letter.origin) {
+            Some(stored) => stored.config(),
+            None => self.outbound.origins.get(&letter.origin).and_then(|origin| origin.config.as_deref()),
+        };
+        letter.reason != Reason::Done && config.is_some_and(QueueConfig::retries)
+    }
+
+    fn retry(&mut self, letter: Letter, is_delayed: bool) {
+        self.outbound.origin(letter.origin).schedule(is_delayed).insert(self.clock.saturating_add(RETRY_AFTER), letter);
+    }
+}

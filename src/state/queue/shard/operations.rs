@@ -1,0 +1,126 @@
+//! Passes each operation on to where it is applied, and gathers the results of a request.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use bytes::Bytes;
+use ferrymq_wire::Reader;
+
+use super::{Effect, Effects, EntryMetadata, ShardMachine};
+use crate::{
+    CommandResult, Numbers, Publish, Queue, QueueConfig, QueueId, TransactionId, TransactionState, opened::Commands,
+    operation::Operation,
+};
+
+/// A request while it is applied.
+pub(super) struct Applying<'a> {
+    pub(super) at: EntryMetadata,
+    pub(super) effects: &'a mut Effects,
+    /// The position of the present command.
+    pub(super) command: usize,
+    /// See [`Operation::Replayed`].
+    pub(super) is_replayed: bool,
+    /// The positions of commands, and the queues that have refused their messages, in order.
+    pub(super) refused: Vec<(usize, QueueId)>,
+    results: Vec<CommandResult>,
+}
+
+impl<'a> Applying<'a> {
+    pub(super) fn new(at: EntryMetadata, effects: &'a mut Effects) -> Self {
+        Self { at, effects, command: 0, is_replayed: false, refused: Vec::new(), results: Vec::new() }
+    }
+
+    /// Returns the results of the request with these commands. Only one with a refusal pays for counting its publishes.
+    pub(super) fn into_results(mut self, commands: &Bytes) -> Vec<CommandResult> {
+        if self.refused.is_empty() {
+            return self.results;
+        }
+        let mut refused = self.refused.into_iter().peekable();
+        let mut queues: BTreeMap<QueueId, (u64, Vec<u64>)> = BTreeMap::new();
+        for (position, command) in Commands(Reader::new(commands.clone())).enumerate() {
+            for queue in command.published_to() {
+                let (seen, ordinals) = queues.entry(queue).or_default();
+                ordinals.extend(refused.next_if_eq(&(position, queue)).map(|_| *seen));
+                *seen += 1;
+            }
+        }
+        for (queue, (_, ordinals)) in queues {
+            if !ordinals.is_empty() {
+                self.results.push(CommandResult::Full { queue, ordinals: Numbers::of(&ordinals) });
+            }
+        }
+        self.results
+    }
+}
+
+impl ShardMachine {
+    pub(super) fn operate(&mut self, operation: Operation, mut publishes: Vec<Publish>, applying: &mut Applying<'_>) {
+        self.advance_clock(applying.at);
+        let result = self.result_of(operation, &mut publishes, applying);
+        applying.results.extend(result);
+        publishes.iter().for_each(|publish| self.pass_over(publish, applying));
+    }
+
+    /// Applies an operation, which takes out the publishes that it has dealt with.
+    fn result_of(
+        &mut self,
+        operation: Operation,
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) -> Option<CommandResult> {
+        let answer = |id: TransactionId, state: TransactionState| Some(CommandResult::Transaction { id, state });
+        match operation {
+            Operation::Fail { term: Some(term), .. }
+            | Operation::Remove { term, .. }
+            | Operation::Held { term, .. }
+                if term != applying.at.term => {}
+            Operation::Configure { queue, config, replaces } => {
+                self.configure(queue, config.into(), replaces, applying.effects)
+            }
+            Operation::Fail { queue, node, held, .. } => self.settle(queue, applying.effects, |settling, stored| {
+                for holding in held {
+                    settling.fail(stored, holding, node);
+                }
+            }),
+            Operation::Remove { queue, reason, messages, .. } => {
+                self.remove(queue, &messages, reason, applying.effects)
+            }
+            Operation::Held { queue, taken, .. } => {
+                self.queues.get_mut(&queue).and_then(Queue::rules_mut)?.summary.taken = taken
+            }
+            Operation::Route(routes) => self.route(routes, applying.effects),
+            Operation::Forward { flow, sequences } => {
+                return Some(CommandResult::Forwarded(self.forward(flow, &sequences, publishes, applying)));
+            }
+            Operation::Complete(receipt) => self.complete(&receipt, applying.effects),
+            Operation::Commit { id, settlements } => {
+                return answer(id, self.commit(id, &settlements, publishes, applying));
+            }
+            // Prepared messages are found by their transaction, and have no ordinals.
+            Operation::Prepare { id, home, settlements } => {
+                return answer(id, self.prepare(id, home, settlements, &mem::take(publishes), applying));
+            }
+            Operation::Decide { id, votes } => return answer(id, self.decide(id, votes, publishes, applying)),
+            Operation::Finish(decision) => return answer(decision.id, self.finish(decision.id, publishes, applying)),
+            Operation::Abort(id) => return answer(id, self.abort(id, applying)),
+            Operation::Inquire(id) => return answer(id, self.inquire(id)),
+            Operation::Forget(id) => drop(self.transactions.committed.remove(&id)),
+            Operation::Replayed => applying.is_replayed = true,
+        }
+        None
+    }
+
+    fn configure(&mut self, queue: QueueId, config: Arc<QueueConfig>, replaces: Option<u64>, effects: &mut Effects) {
+        let (pages, now) = (self.pages(), self.clock);
+        let Some(stored) = self.made(queue) else { return };
+        if stored.config().is_some_and(|known| known.revision >= config.revision && Some(known.revision) != replaces) {
+            return;
+        }
+        stored.configure(config.clone(), pages, now);
+        if config.attributes.dead_letter_exchange.is_some()
+            && let Some(origin) = self.outbound.origins.get_mut(&queue)
+        {
+            origin.config = Some(config);
+        }
+        effects.happened.push(Effect::Configured { queue });
+    }
+}

@@ -1,0 +1,182 @@
+//! How a shard applies the commands of transactions.
+
+use std::collections::BTreeMap;
+
+use ferrymq_core::Settlement;
+
+use super::{Applying, Effect, ShardMachine, storing::Admission};
+use crate::{
+    Decision, Obstacle, Prepared, Publish, QueueId, Settle, ShardAddress, Step, TransactionId, TransactionState,
+    annotations::Facts, operation::Reason, rules::Amount,
+};
+
+impl ShardMachine {
+    /// Returns the transactions that wait here for their decision.
+    pub fn prepared(&self) -> impl Iterator<Item = (TransactionId, &Prepared)> {
+        self.transactions.prepared.iter().map(|(id, prepared)| (*id, prepared))
+    }
+
+    /// Returns the transactions that this shard has committed as their home and not forgotten, each with the time of that.
+    pub fn committed(&self) -> impl Iterator<Item = (&Decision, u64)> {
+        self.transactions.committed.values().map(|(decision, time)| (decision, *time))
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        id: TransactionId,
+        settlements: &[Settle],
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) -> TransactionState {
+        if !applying.is_replayed
+            && let Some(obstacle) = self.obstacle(settlements, publishes)
+        {
+            return TransactionState::Refused(obstacle);
+        }
+        self.take_effect(id, settlements, publishes, applying);
+        TransactionState::Finished
+    }
+
+    pub(super) fn prepare(
+        &mut self,
+        id: TransactionId,
+        home: ShardAddress,
+        settlements: Vec<Settle>,
+        publishes: &[Publish],
+        applying: &Applying<'_>,
+    ) -> TransactionState {
+        if let Some(prepared) = self.transactions.prepared.get(&id) {
+            return TransactionState::Prepared { entry: prepared.entry };
+        }
+        // A part that was refused the first time is followed by no decision to commit, so it does no harm in a replay.
+        if !applying.is_replayed {
+            if self.transactions.is_aborted(id) {
+                return TransactionState::Aborted;
+            }
+            if let Some(obstacle) = self.obstacle(&settlements, publishes) {
+                return TransactionState::Refused(obstacle);
+            }
+        }
+        for Settle { queue, held, .. } in &settlements {
+            if let Some(stored) = self.queues.get_mut(queue).filter(|stored| stored.contains(held.message)) {
+                stored.make_rules(self.pages.as_ref()).locks.insert(held.message, None);
+            }
+        }
+        let entry = applying.at.entry;
+        let bytes = u32::try_from(publishes.iter().map(Publish::size).sum::<usize>()).unwrap_or(u32::MAX);
+        self.entries.hold(entry, 1);
+        self.transactions.prepared.insert(id, Prepared { home, time: self.clock, entry, bytes, settlements });
+        TransactionState::Prepared { entry }
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        id: TransactionId,
+        votes: Vec<Step>,
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) -> TransactionState {
+        let Some(prepared) = self.transactions.prepared.get(&id) else { return self.abort(id, applying) };
+        let decision = Decision { id, home: Step { address: prepared.home, entry: applying.at.entry }, votes };
+        self.finish(id, publishes, applying);
+        self.transactions.committed.insert(id, (decision.clone(), self.clock));
+        TransactionState::Committed(decision)
+    }
+
+    pub(super) fn finish(
+        &mut self,
+        id: TransactionId,
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) -> TransactionState {
+        if let Some(prepared) = self.transactions.prepared.remove(&id) {
+            self.take_effect(id, &prepared.settlements, publishes, applying);
+            self.entries.release(prepared.entry, 1, &mut applying.effects.freed);
+        }
+        TransactionState::Finished
+    }
+
+    pub(super) fn abort(&mut self, id: TransactionId, applying: &mut Applying<'_>) -> TransactionState {
+        if let Some((decision, _)) = self.transactions.committed.get(&id) {
+            return TransactionState::Committed(decision.clone());
+        }
+        match self.transactions.prepared.remove(&id) {
+            // It is prepared only once, and cannot be committed without that: nothing needs to be remembered.
+            Some(prepared) => {
+                self.unlock(&prepared.settlements, None, applying);
+                self.entries.release(prepared.entry, 1, &mut applying.effects.freed);
+            }
+            None => self.transactions.remember_abort(id),
+        }
+        TransactionState::Aborted
+    }
+
+    pub(super) fn inquire(&self, id: TransactionId) -> TransactionState {
+        let prepared = self.transactions.prepared.get(&id);
+        prepared.map_or(TransactionState::Finished, |prepared| TransactionState::Prepared { entry: prepared.entry })
+    }
+
+    fn obstacle(&self, settlements: &[Settle], publishes: &[Publish]) -> Option<Obstacle> {
+        for Settle { queue, held, .. } in settlements {
+            let is_held = self.queues.get(queue).is_some_and(|stored| {
+                stored.contains(held.message)
+                    && stored.returns(held.message) == held.returns
+                    && !stored.is_locked(held.message)
+            });
+            // Nobody else gets the messages of a deleted queue.
+            if !is_held && !self.is_gone(*queue) {
+                return Some(Obstacle::NotHeld(*queue));
+            }
+        }
+        let mut added: BTreeMap<QueueId, Amount> = BTreeMap::new();
+        for publish in publishes {
+            let one = Amount::one(Facts::of(&publish.message).body_bytes);
+            for target in &publish.targets {
+                let sum = added.entry(target.queue).or_default();
+                *sum = sum.plus(one);
+            }
+        }
+        added.into_iter().find_map(|(queue, more)| match self.queues.get(&queue) {
+            Some(stored) => stored.refuses(more).then_some(Obstacle::Full(queue)),
+            None => self.is_gone(queue).then_some(Obstacle::Gone(queue)),
+        })
+    }
+
+    fn take_effect(
+        &mut self,
+        id: TransactionId,
+        settlements: &[Settle],
+        publishes: &mut Vec<Publish>,
+        applying: &mut Applying<'_>,
+    ) {
+        for publish in publishes.drain(..) {
+            for target in publish.targets {
+                self.store(target, &publish.message, Admission::Always, applying);
+            }
+        }
+        self.unlock(settlements, Some(id.node), applying);
+    }
+
+    /// Takes the locks off messages, settles them where a node has committed, and carries out the removals that waited.
+    fn unlock(&mut self, settlements: &[Settle], committed_by: Option<u64>, applying: &mut Applying<'_>) {
+        for &Settle { queue, held, settlement } in settlements {
+            self.settle(queue, applying.effects, |settling, stored| {
+                let message = held.message;
+                let lock = stored.rules_mut().and_then(|rules| rules.locks.remove(&message));
+                if let Some(node) = committed_by {
+                    match settlement {
+                        Settlement::Accept => settling.remove(stored, message, Reason::Done),
+                        Settlement::Discard => settling.remove(stored, message, Reason::Rejected),
+                        Settlement::Requeue => settling.requeue(stored, held, node),
+                        Settlement::Fail => settling.fail(stored, held, node),
+                    };
+                }
+                if let Some(reason) = lock.flatten() {
+                    settling.remove(stored, message, reason);
+                } else if lock.is_some() && stored.contains(message) {
+                    settling.effects.happened.push(Effect::Unlocked { queue, message });
+                }
+            });
+        }
+    }
+}

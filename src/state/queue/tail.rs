@@ -1,0 +1,113 @@
+//! What a restore takes of the log between a backup's cut and its end: docs/decisions/0055 and 0064.
+
+use std::mem;
+
+use bytes::{Bytes, BytesMut};
+use ferrymq_wire::Reader;
+
+use crate::{
+    CommandWriter, Request, Step,
+    command::{Command, decode_request, encode_enqueue, encode_put},
+    encode_request,
+    opened::Commands,
+    operation::Operation,
+};
+
+/// Returns an entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests
+/// keep their numbers, so the same ones take effect. No queue refuses its messages, as the settlements that made room are missing.
+///
+/// `is_restored` says whether the restore takes the log of a shard up to an entry, and true of a shard that it does not know. A
+/// transaction with a step beyond that is aborted, in all of its shards alike.
+#[must_use]
+pub fn only_published(entry: Bytes, is_restored: impl Fn(u32, u64) -> bool) -> Bytes {
+    let mut out = BytesMut::with_capacity(entry.len());
+    let mut from = Reader::new(entry.clone());
+    while let Ok(request) = decode_request(&mut from) {
+        let (mut kept, mut is_marked) = (CommandWriter::default(), false);
+        for command in Commands(Reader::new(request.commands.clone())) {
+            // The mark is of level 9 itself, so only requests of that level get it.
+            if matches!(command, Command::Put(_) | Command::Operation { .. }) && !mem::replace(&mut is_marked, true) {
+                kept.operation(&Operation::Replayed, &[]);
+            }
+            match command {
+                Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
+                Command::Put(publish) => encode_put(&publish, &mut kept.out),
+                Command::Operation { operation, publishes } => {
+                    if let Some(operation) = kept_of(*operation, &is_restored) {
+                        kept.operation(&operation, &publishes);
+                    }
+                }
+                Command::Create { queue } => kept.create(queue),
+                Command::Skip { queue, upto } => kept.skip(queue, upto),
+                // Else an auto-delete queue would go with what came for its new consumer.
+                Command::Renew { queue, term } => kept.renew(queue, term),
+                // Whoever applies it stops there.
+                Command::Unknown => return entry,
+                Command::Accept { .. }
+                | Command::Requeue { .. }
+                | Command::Discard { .. }
+                | Command::Delete { .. }
+                | Command::Passing { .. }
+                | Command::AllMade { .. }
+                | Command::Purge { .. }
+                | Command::Trim { .. } => {}
+            }
+        }
+        encode_request(&Request { commands: kept.take(), ..request }, &mut out);
+    }
+    out.freeze()
+}
+
+fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Option<Operation> {
+    let has = |step: &Step| is_restored(step.address.shard, step.entry);
+    match operation {
+        Operation::Commit { id, .. } => Some(Operation::Commit { id, settlements: Vec::new() }),
+        Operation::Prepare { id, home, .. } => Some(Operation::Prepare { id, home, settlements: Vec::new() }),
+        Operation::Decide { id, votes } if !votes.iter().all(has) => Some(Operation::Abort(id)),
+        Operation::Finish(decision) if !(has(&decision.home) && decision.votes.iter().all(has)) => {
+            Some(Operation::Abort(decision.id))
+        }
+        Operation::Decide { .. } | Operation::Finish(_) | Operation::Abort(_) | Operation::Forward { .. } => {
+            Some(operation)
+        }
+        // The rules may be newer than the catalogue that is restored, which sends its own.
+        Operation::Configure { .. }
+        | Operation::Fail { .. }
+        | Operation::Remove { .. }
+        | Operation::Held { .. }
+        | Operation::Route(_)
+        | Operation::Complete(_)
+        | Operation::Inquire(_)
+        | Operation::Forget(_)
+        | Operation::Replayed => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::QueueId;
+
+    #[test]
+    fn what_is_published_is_left_of_an_entry_in_requests_of_the_same_numbers() {
+        let queue = QueueId::MIN;
+        let entry = |removes: bool| {
+            let (mut writer, mut out) = (CommandWriter::default(), BytesMut::new());
+            for sequence in 1..=2 {
+                if removes {
+                    writer.accept(queue, &[1]);
+                    writer.trim(queue, 7);
+                    writer.delete(queue);
+                }
+                if sequence == 2 {
+                    writer.skip(queue, 9);
+                    writer.renew(queue, 2);
+                    encode_enqueue(queue, b"message", &mut writer.out);
+                }
+                encode_request(&Request { node: 3, session: 4, sequence, commands: writer.take() }, &mut out);
+            }
+            out.freeze()
+        };
+        assert_eq!(only_published(entry(true), |_, _| true), entry(false));
+    }
+}

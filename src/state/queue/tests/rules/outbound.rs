@@ -1,0 +1,122 @@
+//! Dead letters and delayed messages between two shards.
+
+use crate::*;
+
+fn with_dead_letters() -> Shard {
+    let mut source = Shard::with(A, at_least_once);
+    source.put(A, &["a", "b"].map(message));
+    source.write(|commands| commands.discard(A, &[1, 2]));
+    source
+}
+
+fn route(source: &mut Shard, to: &[Target]) {
+    let routes = source.routes(A, 0, to).unwrap();
+    source.write(|commands| (0..2).for_each(|_| commands.route(routes.clone())));
+}
+
+fn send(source: &Shard, target: &mut Shard, queue: QueueId) -> Receipt {
+    let shipment = source.shipment(source.machine.flows().find(|flow| flow.queue() == queue).unwrap());
+    let Some(CommandResult::Forwarded(receipt)) = target.write(|commands| commands.forward(&shipment)).pop() else {
+        panic!("no receipt")
+    };
+    receipt
+}
+
+fn forward(source: &mut Shard, target: &mut Shard, queue: QueueId) {
+    let receipt = send(source, target, queue);
+    source.write(|commands| commands.complete(receipt));
+}
+
+#[test]
+fn dead_letters_outlive_their_queue_and_one_target_does_not_wait_for_another() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    source.write(|commands| commands.delete(A));
+    route(&mut source, &[B.into(), C.into()]);
+    forward(&mut source, &mut target, C);
+    assert_eq!(target.bodies(C), ["a", "b"]);
+    target.write(|commands| commands.delete(B));
+    forward(&mut source, &mut target, B);
+    assert_eq!((source.dropped, source.machine.outbound(), source.kept.len()), (2, 0, 0));
+}
+
+#[test]
+fn a_refusal_is_learnt_again_and_retried_for_that_target_alone() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::with(B, room_for_one));
+    route(&mut source, &[B.into(), C.into()]);
+    let receipt = send(&source, &mut target, B);
+    target.write(|commands| commands.accept(B, &[1]));
+    target.machine =
+        ShardMachine::restore(&mut Reader::new(begin_anew(saved(&target.machine)).unwrap()), None).unwrap();
+    target.follower = ShardMachine::restore(&mut Reader::new(saved(&target.machine)), None).unwrap();
+    target.sequence = 0;
+    assert_eq!(send(&source, &mut target, B), receipt);
+    [B, C].into_iter().for_each(|queue| forward(&mut source, &mut target, queue));
+    assert!(source.machine.scheduled().eq([(A, 31_000)]));
+    source.time = 31_000;
+    route(&mut source, &[B.into(), C.into()]);
+    forward(&mut source, &mut target, B);
+    assert!(target.bodies(B) == ["b"] && source.kept.is_empty());
+}
+
+#[test]
+fn an_unroutable_dead_letter_is_kept_only_while_its_queue_says_at_least_once() {
+    let mut source = with_dead_letters();
+    route(&mut source, &[]);
+    assert_eq!((source.dropped, source.machine.outbound()), (0, 2));
+    source.time += 30_000;
+    source.configure(A, |_| {});
+    route(&mut source, &[]);
+    assert_eq!((source.dropped, source.kept.len()), (2, 0));
+}
+
+#[test]
+fn reject_publish_dlx_refuses_and_dead_letters() {
+    let mut source = Shard::with(A, |it| {
+        at_least_once(it);
+        (it.max_length, it.overflow) = (Some(1), Some(Overflow::RejectPublishDlx));
+    });
+    assert_eq!(source.put(A, &["a", "b"].map(message)).len(), 1);
+    let mut target = Shard::new();
+    route(&mut source, &[B.into()]);
+    forward(&mut source, &mut target, B);
+    let (_, letter) = target.messages(B).remove(0);
+    assert_eq!((letter.body, letter.annotations.unwrap().deaths[0].reason), ("b".into(), DeathReason::MaxLength));
+}
+
+#[test]
+fn delayed_messages_go_out_when_due_and_are_deleted_with_their_queue() {
+    let (mut source, mut target) = (Shard::new(), Shard::new());
+    let messages = [("year", u64::MAX), ("c", 20), ("a", 10), ("b", 10)];
+    source.put(
+        Target { queue: A, is_delayed: true },
+        &messages.map(|(body, delay)| annotated(body, |it| it.delay = Some(delay))),
+    );
+    assert!(source.machine.due(A, 1009).is_none());
+    source.time = 1020;
+    route(&mut source, &[B.into()]);
+    assert!(source.bodies(A) == ["year"] && source.machine.scheduled().eq([(A, 1000 + MAX_DELAY)]));
+    source.write(|commands| commands.delete(A));
+    forward(&mut source, &mut target, B);
+    assert_eq!(target.bodies(B), ["a", "b", "c"]);
+    assert_eq!(target.messages(B)[0].1, annotated("a", |it| it.was_delayed = true));
+    assert_eq!((source.machine.scheduled().count(), source.kept.len()), (0, 0));
+}
+
+#[test]
+fn a_large_expiry_goes_out_in_few_bounded_batches_and_in_order() {
+    let mut source = Shard::with(A, |it| {
+        at_least_once(it);
+        it.message_ttl = Some(0);
+    });
+    let (mut target, mut batches) = (Shard::new(), 0);
+    let bodies: Vec<String> = (0..21_000).map(|number| number.to_string()).collect();
+    source.put(A, &bodies.iter().map(|body| message(body)).collect::<Vec<_>>());
+    assert_eq!([(); 2].map(|()| source.enforce().expired.len()), [20_000, 1000]);
+    while source.machine.outbound() > 0 {
+        route(&mut source, &[B.into()]);
+        forward(&mut source, &mut target, B);
+        batches += 1;
+    }
+    let last = decode_message(target.open(2).message(B, 20_999 - 2 * 8192).unwrap().clone()).unwrap();
+    assert_eq!((batches, target.machine.queue(B).unwrap().len(), last.body), (3, 21_000, "20999".into()));
+}

@@ -1,0 +1,65 @@
+//! The steps of a transaction in one shard.
+
+use TransactionState::{Aborted, Committed, Finished, Refused};
+
+use crate::*;
+
+const HOME: ShardAddress = ShardAddress { shard: 0, queue: A };
+
+fn part(number: u64, to: QueueId, bodies: &[&str]) -> Part {
+    Part {
+        publishes: bodies.iter().map(|body| Publish::new(vec![to.into()], &message(body))).collect(),
+        settlements: vec![Settle { queue: A, held: held(number, 0), settlement: Settlement::Accept }],
+    }
+}
+
+fn state(shard: &mut Shard, write: impl FnOnce(&mut CommandWriter)) -> TransactionState {
+    let Some(CommandResult::Transaction { state, .. }) = shard.write(write).pop() else { panic!("no state") };
+    state
+}
+
+#[test]
+fn a_transaction_of_one_shard_is_whole_or_nothing_in_one_entry() {
+    let mut shard = Shard::with(B, room_for_one);
+    shard.put(A, &[message("a")]);
+    shard.write(|commands| commands.delete(C));
+    for (part, then) in [
+        (part(1, B, &["x", "y"]), Refused(Obstacle::Full(B))),
+        (part(1, C, &["x"]), Refused(Obstacle::Gone(C))),
+        (part(2, B, &["x"]), Refused(Obstacle::NotHeld(A))),
+        (part(1, B, &["z"]), Finished),
+    ] {
+        assert_eq!(state(&mut shard, |commands| commands.commit(transaction(1), &part)), then);
+    }
+    assert!(shard.bodies(A).is_empty() && shard.bodies(B) == ["z"]);
+}
+
+#[test]
+fn what_happens_to_a_locked_message_takes_effect_on_abort() {
+    let mut shard = Shard::new();
+    shard.put(A, &["a", "b"].map(message));
+    assert_eq!(shard.get(2), [1, 2]);
+    shard.write(|commands| {
+        (1..=2).for_each(|number| commands.prepare(transaction(number), HOME, &part(number, B, &["x"])));
+        commands.requeue(A, 1, &[held(1, 0)]);
+        commands.accept(A, &[2]);
+    });
+    shard.configure(A, |it| it.max_length = Some(0));
+    assert!(shard.get(1).is_empty() && shard.enforce().is_empty() && shard.bodies(A) == ["a", "b"]);
+    assert!(shard.dispatcher.purge(shard.machine.queue(A).unwrap(), 0, 9, 9).0.is_empty());
+    shard.write(|commands| (1..=2).for_each(|number| commands.abort(transaction(number))));
+    assert!(shard.get(9) == [1] && shard.bodies(A) == ["a"] && shard.bodies(B).is_empty());
+}
+
+#[test]
+fn the_first_decision_holds() {
+    let (mut shard, part) = (Shard::new(), Part::default());
+    let [early, late, committed] = [1, 2, 3].map(transaction);
+    shard.write(|commands| commands.abort(early));
+    assert_eq!(state(&mut shard, |commands| commands.prepare(early, HOME, &part)), Aborted);
+    shard.write(|commands| [late, committed].into_iter().for_each(|id| commands.prepare(id, HOME, &part)));
+    shard.write(|commands| commands.abort(late));
+    assert_eq!(state(&mut shard, |commands| commands.decide(late, &[], &[])), Aborted);
+    shard.write(|commands| commands.decide(committed, &[], &[]));
+    assert!(matches!(state(&mut shard, |commands| commands.abort(committed)), Committed(_)));
+}
