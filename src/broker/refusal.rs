@@ -1,6 +1,6 @@
 //! What the catalogue denied, in the words of the port.
 
-use ferrymq_catalogue::Denied;
+use ferrymq_catalogue::{Denied, argument_name};
 use ferrymq_core::Refusal;
 
 pub(crate) fn unavailable(reason: &str) -> Refusal {
@@ -19,6 +19,11 @@ pub(crate) fn refusal_of(why: Denied, host: &str) -> Refusal {
             received: format!("'{received}'"),
             current: format!("'{current}'"),
         },
+        Denied::InequivalentArgument { kind, name, argument, received, current } => {
+            let argument = argument_name(&argument);
+            Refusal::Inequivalent { kind: kind.into(), name, virtual_host, argument, received, current }
+        }
+        Denied::Precondition { reason } => Refusal::Precondition { reason },
         Denied::Locked { name } => Refusal::Locked { name, virtual_host },
         Denied::InUse { kind, name } => Refusal::InUse { kind: kind.into(), name, virtual_host },
         Denied::Owned { owner } => Refusal::Forbidden { reason: format!("it belongs to topic {owner}") },
@@ -37,10 +42,4 @@ pub(crate) fn refusal_of(why: Denied, host: &str) -> Refusal {
             ),
         },
     }
-}
-
-fn argument_name(argument: &str) -> &'static str {
-    const KNOWN: [&str; 8] =
-        ["type", "durable", "auto_delete", "internal", "exclusive", "x-queue-type", "x-max-age", "x-max-length-bytes"];
-    KNOWN.into_iter().find(|known| *known == argument).unwrap_or("arguments")
 }

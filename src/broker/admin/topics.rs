@@ -508,6 +508,7 @@ fn topic_refusal(why: Denied, topic: &Topic) -> TopicRefusal {
             "'{name}' is there already, and the topic's adoption is Refuse; set that to AdoptIfCompatible once, or \
              remove '{name}', which deletes its bindings, and a queue's messages"
         )),
+        Denied::Precondition { reason } => TopicRefusal::Incompatible(reason),
         why @ (Denied::Inequivalent { .. } | Denied::Locked { .. } | Denied::FewerPartitions { .. }) => {
             TopicRefusal::Incompatible(refusal_of(why, &topic.virtual_host).to_string())
         }

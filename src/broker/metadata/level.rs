@@ -10,6 +10,7 @@
 //! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
 //! | 7 | 0.1.0 | nodes are made even within each pool of shards, and only then in all: as it is reached, and from then on |
 //! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept; a new queue keeps the nodes with the lowest ordinals |
+//! | 9 | 0.1.0 | queue attributes, dead letters, delays and transactions; headers and alternate exchanges, and bindings between exchanges; policies, virtual hosts, limits and topic permissions |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
 //! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
@@ -24,8 +25,8 @@
 //! docs/decisions/0023-levels.md.
 
 use ferrymq_catalogue::{
-    Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN,
-    LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
+    Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_QUEUE_RULES, LEVEL_OF_REMOVAL,
+    LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
 };
 use ferrymq_core::Refusal;
 use ferrymq_replication::{Machine as _, NodeId};
@@ -53,7 +54,7 @@ impl Reached {
     /// A new level says it here.
     fn of(level: u32) -> Self {
         match level {
-            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING => Self::ByCommand,
+            LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING | LEVEL_OF_QUEUE_RULES => Self::ByCommand,
             LEVEL_OF_RENEWAL => Self::Where(|catalogue| catalogue.wants_renewal),
             LEVEL_OF_SPREADING => Self::Where(Catalogue::could_be_spread),
             LEVEL_OF_POOLS => Self::Where(Catalogue::has_an_uneven_pool),

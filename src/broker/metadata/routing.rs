@@ -2,8 +2,12 @@
 
 use std::{sync::LazyLock, thread::available_parallelism};
 
-use ferrymq_catalogue::{Queues, Target};
+use ferrymq_catalogue::{Destinations, Queues, Step, Target, Walk};
+use ferrymq_core::Refusal;
 use tokio::{sync::Semaphore, task::spawn_blocking};
+
+use super::CatalogueClient;
+use crate::refusal::unavailable;
 
 /// Places among patterns that a key is followed to by the task of its publisher: some tens of microseconds.
 const PLACES_AT_ONCE: usize = 512;
@@ -18,10 +22,39 @@ pub(crate) async fn find_queues(queues: Queues, key: &str) -> Option<Vec<Target>
     if let Some(found) = queues.find_within(PLACES_AT_ONCE, key) {
         return Some(found);
     }
-    let (turn, key) = (COSTLY.acquire().await.ok()?, key.to_owned());
-    let find = move || {
+    let key = key.to_owned();
+    in_turn(move || queues.find(&key)).await
+}
+
+/// Takes a walk to its end. Its costly matches wait for their turn in the same way.
+#[expect(dead_code, reason = "sessions route by one key so far")]
+pub(crate) async fn finish_walk(catalogue: &CatalogueClient, mut walk: Box<Walk>) -> Result<Destinations, Refusal> {
+    let mut step = walk.advance(Some(PLACES_AT_ONCE));
+    loop {
+        match step {
+            Step::Done(destinations) => return Ok(destinations),
+            Step::LookUp => {
+                tokio::task::coop::consume_budget().await;
+                catalogue.read(|catalogue| catalogue.look_up(&mut walk))?;
+                step = walk.advance(Some(PLACES_AT_ONCE));
+            }
+            Step::Costly => {
+                let advanced = in_turn(move || (walk.advance(None), walk)).await;
+                (step, walk) = advanced.ok_or_else(|| unavailable("the broker is stopping"))?;
+            }
+            Step::TooWide => {
+                let reason = "the message has too many routing keys for the exchanges that it passes".to_owned();
+                return Err(Refusal::Precondition { reason });
+            }
+        }
+    }
+}
+
+async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let turn = COSTLY.acquire().await.ok()?;
+    let work = move || {
         let _turn = turn;
-        queues.find(&key)
+        work()
     };
-    spawn_blocking(find).await.ok()
+    spawn_blocking(work).await.ok()
 }

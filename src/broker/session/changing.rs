@@ -1,6 +1,6 @@
 //! How a session changes the catalogue, and spares a disk that is short of space: docs/decisions/0056-changes-on-a-full-disk.md.
 
-use ferrymq_catalogue::{Answer, Command, Declared};
+use ferrymq_catalogue::{Answer, Command, Declared, Destination};
 use ferrymq_core::{QueueName, Refusal, Share, Work};
 
 use super::Session;
@@ -11,7 +11,9 @@ impl Session {
     /// all nodes, whatever memory each has.
     async fn room_for(&self, declared: Declared<'_>) -> Result<Share, Refusal> {
         let (memory, advice) = match declared {
-            Declared::Binding(_) => (&self.node.memory_of_bindings, "bindings; remove some, use shorter patterns"),
+            Declared::Binding(_) | Declared::ExtendedBinding(_) => {
+                (&self.node.memory_of_bindings, "bindings; remove some, use shorter patterns")
+            }
             Declared::Exchange(_) | Declared::Queue(_) => {
                 (&self.node.memory_of_named, "exchanges and queues; delete some")
             }
@@ -39,7 +41,7 @@ impl Session {
             Some(answer) => answer,
             None => {
                 // Only now: what is paced would keep the memory from others, who would be refused.
-                let _room = match added_by(&command) {
+                let _room = match Declared::added_by(&command) {
                     Some(declared) => Some(self.room_for(declared).await?),
                     None => None,
                 };
@@ -58,7 +60,7 @@ impl Session {
         self.node.catalogue.catch_up().await?;
         let answer = unchanged()?;
         // No more can be removed than there is, and than is added.
-        if answer.is_some() || added_by(command).is_none() {
+        if answer.is_some() || Declared::added_by(command).is_none() {
             return Ok(answer);
         }
         self.node.until_next_addition(&self.pace).await;
@@ -67,16 +69,11 @@ impl Session {
         if let Command::Bind { binding, .. } = command {
             self.known_queue(&QueueName::new(binding.queue.clone())?)?;
         }
+        if let Command::BindExtended { binding, .. } = command
+            && let Destination::Queue(queue) = &binding.destination
+        {
+            self.known_queue(&QueueName::new(queue.clone())?)?;
+        }
         unchanged()
-    }
-}
-
-/// What a client's command has the catalogue keep, unless that is there.
-fn added_by(command: &Command) -> Option<Declared<'_>> {
-    match command {
-        Command::DeclareExchange { name, .. } => Some(Declared::Exchange(name.as_str())),
-        Command::DeclareQueue { name, .. } | Command::DeclareLog { name, .. } => Some(Declared::Queue(name.as_str())),
-        Command::Bind { binding, .. } => Some(Declared::Binding(binding)),
-        _ => None,
     }
 }

@@ -1,12 +1,12 @@
 //! Each command's effect.
 
+use ferrymq_core::QueueAttributes;
 use ferrymq_queue::QueueId;
 
 use super::{
-    Catalogue,
+    Catalogue, ExchangeArguments, LEVEL_OF_QUEUE_RULES, QueueSpec, TopicAttributes, UserLimits,
     command::{Answer, Command, Denied, KindName},
     records::{BindingRecord, ExchangeRecord, NodeRecord, Owner, QueueRecord, UserRecord},
-    state::BUILT_IN_EXCHANGES,
 };
 
 impl Catalogue {
@@ -26,6 +26,10 @@ impl Catalogue {
         }
         if !self.is_formed() {
             return denied(Denied::Not { reason: "the cluster is not formed yet".into() });
+        }
+        // Whatever comes of the command: a broker that does not know it does not get past it.
+        if self.level < LEVEL_OF_QUEUE_RULES && command.level() == LEVEL_OF_QUEUE_RULES {
+            self.raise_level(LEVEL_OF_QUEUE_RULES);
         }
         match command {
             Command::Form { .. }
@@ -47,29 +51,38 @@ impl Catalogue {
                 Answer::Done
             }
             Command::DeclareExchange { virtual_host, name, exchange } => {
-                self.declare_exchange(&virtual_host, &name, exchange)
+                self.declare_exchange(&virtual_host, &name, exchange, ExchangeArguments::default())
             }
             Command::DeleteExchange { virtual_host, name, if_unused } => {
                 self.delete_exchange(&virtual_host, &name, if_unused)
             }
             Command::DeclareQueue { virtual_host, name, durable, auto_delete, exclusive, mirrors } => {
-                self.declare_queue(&virtual_host, &name, durable, auto_delete, exclusive, mirrors)
+                let arguments = QueueAttributes::default();
+                let queue = QueueSpec { name, durable, auto_delete, exclusive, mirrors, arguments };
+                self.declare_client_queue(&virtual_host, queue)
             }
             Command::DeleteQueue { virtual_host, name, id } => self.delete_queue(&virtual_host, &name, id),
             Command::Bind { virtual_host, binding } => self.bind(&virtual_host, binding),
             Command::Unbind { virtual_host, binding } => self.unbind(&virtual_host, &binding),
             Command::PutUser { name, user } => self.put_user(name, user),
-            Command::DeclareTopic { topic, empty } => self.declare_topic(topic, &empty),
+            Command::DeclareTopic { topic, empty } => {
+                self.declare_whole_topic(topic, &empty, None, TopicAttributes::new())
+            }
             Command::RemoveTopic { virtual_host, name, owner_uid, delete } => {
                 self.remove_topic(&virtual_host, &name, &owner_uid, delete)
             }
             Command::DeclareLog { virtual_host, name, mirrors, retention } => {
-                self.declare_log(&virtual_host, &name, mirrors, retention)
+                let denial = self.over_queue_limit(&virtual_host, [&name]);
+                denial.unwrap_or_else(|| self.declare_log(&virtual_host, &name, mirrors, retention))
             }
-            Command::DeclareTopicWithLog { topic, empty, log } => self.declare_topic_with_log(topic, &empty, log),
+            Command::DeclareTopicWithLog { topic, empty, log } => {
+                self.declare_whole_topic(topic, &empty, Some(log), TopicAttributes::new())
+            }
             Command::SetDraining { ordinal, draining } => self.set_draining(ordinal, draining),
             Command::RemoveNode { ordinal } => self.remove_node(ordinal),
-            Command::DeclareUser { user, password_hash } => self.declare_user(user, password_hash),
+            Command::DeclareUser { user, password_hash } => {
+                self.declare_user(user, password_hash, UserLimits::default())
+            }
             Command::RemoveUser { name, owner_uid, delete } => self.remove_user(&name, &owner_uid, delete),
             Command::ShardRestored { shard } => self.shard_restored(shard),
             Command::RestoreProblem { shard, problem } => self.restore_problem(shard, problem),
@@ -78,16 +91,31 @@ impl Catalogue {
             Command::ShardLost { shard } => self.replace_shard(shard),
             Command::ShardGivenUp { shard, left_on } => self.give_up_shard(shard, left_on),
             Command::RestoreWithout { away, anew } => self.restore_without(&away, &anew),
-            Command::RaiseLevel { to } => {
-                self.level = self.level.max(to);
-                self.keep_spread();
-                self.keep_pools_even();
-                Answer::Done
-            }
+            Command::RaiseLevel { to } => self.raise_level(to),
             Command::GoOnWith { cluster_id, nodes } => self.go_on_with(cluster_id, &nodes),
             Command::DrainWithoutUnused { ordinal } => self.drain_without_unused(ordinal),
             Command::RestoreAgain { shard } => self.restore_again(shard),
             Command::SkipOffsets { shard, upto } => self.skip_offsets(shard, upto),
+            Command::RaiseToQueueRules => Answer::Done,
+            Command::DeclareQueueWithArguments { virtual_host, queue } => {
+                self.declare_client_queue(&virtual_host, *queue)
+            }
+            Command::DeclareExchangeWithArguments { virtual_host, name, exchange, arguments } => {
+                self.declare_exchange(&virtual_host, &name, exchange, arguments)
+            }
+            Command::BindExtended { virtual_host, binding } => self.change_binding(&virtual_host, &binding, true),
+            Command::UnbindExtended { virtual_host, binding } => self.change_binding(&virtual_host, &binding, false),
+            Command::DeclareTopicWithAttributes { topic, log, attributes } => {
+                self.declare_whole_topic(topic, &[], log, attributes)
+            }
+            Command::DeclareUserWithLimits { user, password_hash, limits } => {
+                self.declare_user(user, password_hash, limits)
+            }
+            Command::PutPolicy(policy) => self.put_policy(*policy),
+            Command::DeletePolicy { virtual_host, kind, name } => self.delete_policy((&virtual_host, kind, &name)),
+            Command::PutVirtualHost { name, settings } => self.put_host(name, settings),
+            Command::DeleteVirtualHost { name } => self.delete_host(&name),
+            Command::SetManaged(managed) => self.set_managed(managed),
         }
     }
 
@@ -137,19 +165,6 @@ impl Catalogue {
         gone.map(|queue| (queue.id, queue.shard)).collect()
     }
 
-    fn declare_exchange(&mut self, host: &str, name: &str, exchange: ExchangeRecord) -> Answer {
-        let Some(content) = self.records.virtual_hosts.get(host) else { return no_virtual_host(host) };
-        match content.exchanges.get(name) {
-            None => self.add_exchange(host, name, exchange),
-            Some(current) => {
-                if let Some(answer) = exchange_differs(name, &exchange, current) {
-                    return answer;
-                }
-            }
-        }
-        Answer::Done
-    }
-
     fn delete_exchange(&mut self, host: &str, name: &str, if_unused: bool) -> Answer {
         if !self.records.virtual_hosts.contains_key(host) {
             return no_virtual_host(host);
@@ -157,7 +172,7 @@ impl Catalogue {
         if if_unused && !self.is_unused(host, name) {
             return denied(Denied::InUse { kind: KindName::Exchange, name: name.to_owned() });
         }
-        if !BUILT_IN_EXCHANGES.iter().any(|(built_in, _)| *built_in == name) {
+        if !self.is_built_in(name) {
             self.remove_exchange(host, name);
         }
         Answer::Done
@@ -190,12 +205,13 @@ impl Catalogue {
     }
 
     fn delete_queue(&mut self, host: &str, name: &str, id: Option<u64>) -> Answer {
-        let is_it = self.queue(host, name).is_some_and(|queue| id.is_none_or(|id| id == queue.id));
+        let is_it =
+            self.queue(host, name).is_some_and(|queue| id.map_or(!self.is_hidden(name, queue), |id| id == queue.id));
         let gone = if is_it { self.remove_queue(host, name) } else { None };
         Answer::Gone { queues: gone.map(|queue| (queue.id, queue.shard)).into_iter().collect() }
     }
 
-    fn bind(&mut self, host: &str, binding: BindingRecord) -> Answer {
+    pub(crate) fn bind(&mut self, host: &str, binding: BindingRecord) -> Answer {
         match self.bound_queue(host, &binding) {
             Ok(queue) => {
                 self.add_binding(host, binding, queue);
@@ -205,7 +221,7 @@ impl Catalogue {
         }
     }
 
-    fn unbind(&mut self, host: &str, binding: &BindingRecord) -> Answer {
+    pub(crate) fn unbind(&mut self, host: &str, binding: &BindingRecord) -> Answer {
         match self.bound_queue(host, binding) {
             Ok(queue) => {
                 self.remove_binding(host, binding, queue);
@@ -219,7 +235,7 @@ impl Catalogue {
     pub(crate) fn bound_queue(&self, host: &str, binding: &BindingRecord) -> Result<QueueId, Box<Answer>> {
         let Some(content) = self.records.virtual_hosts.get(host) else { return Err(Box::new(no_virtual_host(host))) };
         let not_found = |kind, name: &str| Box::new(denied(Denied::NotFound { kind, name: name.to_owned() }));
-        let queue = content.queues.get(&binding.queue).and_then(|queue| QueueId::new(queue.id));
+        let queue = self.client_queue(host, &binding.queue).and_then(|queue| QueueId::new(queue.id));
         let queue = queue.ok_or_else(|| not_found(KindName::Queue, &binding.queue))?;
         if !content.exchanges.contains_key(&binding.exchange) {
             return Err(not_found(KindName::Exchange, &binding.exchange));
@@ -230,6 +246,10 @@ impl Catalogue {
 
 pub(crate) fn denied(why: Denied) -> Answer {
     Answer::Denied(why)
+}
+
+pub(crate) fn precondition(reason: String) -> Answer {
+    denied(Denied::Precondition { reason })
 }
 
 pub(crate) fn no_virtual_host(host: &str) -> Answer {

@@ -15,23 +15,35 @@ const REMEMBERED: usize = 1024;
 pub enum Subject {
     /// Who is a node, and who is being emptied.
     Nodes,
-    /// One topic, user, exchange or binding, by a hash of its name.
+    /// One topic, user, policy, virtual host, exchange or binding, by a hash of its name.
     Declared(u64),
 }
 
 impl Subject {
-    /// The topic or user that a command declares or removes. Any other one may change the nodes; these can only end a drain.
+    /// What an administrative command declares or removes. Any other one may change the nodes; these can only end a drain.
     pub fn of(command: &Command) -> Self {
         let mut hasher = DefaultHasher::new();
         match command {
-            Command::DeclareTopic { topic, .. } | Command::DeclareTopicWithLog { topic, .. } => {
+            Command::DeclareTopic { topic, .. }
+            | Command::DeclareTopicWithLog { topic, .. }
+            | Command::DeclareTopicWithAttributes { topic, .. } => {
                 ("topic", &topic.virtual_host, &topic.name).hash(&mut hasher);
             }
             Command::RemoveTopic { virtual_host, name, .. } => ("topic", virtual_host, name).hash(&mut hasher),
-            Command::DeclareUser { user, .. } => ("user", &user.name).hash(&mut hasher),
+            Command::DeclareUser { user, .. } | Command::DeclareUserWithLimits { user, .. } => {
+                ("user", &user.name).hash(&mut hasher)
+            }
             Command::RemoveUser { name, .. } => ("user", name).hash(&mut hasher),
             // There is one, whatever its name.
             Command::PutUser { .. } | Command::KeepOnlyUser { .. } => "default user".hash(&mut hasher),
+            Command::PutPolicy(it) => ("policy", &it.virtual_host, it.kind, &it.name).hash(&mut hasher),
+            Command::DeletePolicy { virtual_host, kind, name } => {
+                ("policy", virtual_host, kind, name).hash(&mut hasher)
+            }
+            Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
+                ("vhost", name).hash(&mut hasher)
+            }
+            Command::SetManaged(_) => "managed".hash(&mut hasher),
             _ => return Self::Nodes,
         }
         Self::Declared(hasher.finish())
@@ -45,6 +57,7 @@ impl Subject {
             Command::Unbind { virtual_host, binding } => {
                 ("binding", virtual_host, &binding.exchange, &binding.queue, &binding.key).hash(&mut hasher);
             }
+            Command::UnbindExtended { virtual_host, binding } => ("extended", virtual_host, binding).hash(&mut hasher),
             _ => return None,
         }
         Some(Self::Declared(hasher.finish()))

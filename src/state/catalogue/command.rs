@@ -10,6 +10,10 @@ use super::logs::{Retention, TopicLogSpec};
 use super::records::{BindingRecord, ExchangeRecord, NodeRecord, Owner, TopicSpec, UserRecord};
 use super::restoration::RestoredFormation;
 use super::users::UserSpec;
+use super::{
+    ExchangeArguments, ExtendedBinding, HostSettings, Managed, Policy, PolicyKind, QueueSpec, TopicAttributes,
+    UserLimits,
+};
 
 /// A change.
 #[derive(Clone, Serialize, Deserialize)]
@@ -221,7 +225,7 @@ pub enum Command {
         /// The shards to make again.
         anew: BTreeSet<u32>,
     },
-    /// All nodes know what came with this level: see `metadata/level.rs`, where a new command says its own.
+    /// All nodes know what came with this level: see `level.rs`, where a new command says its own.
     RaiseLevel {
         /// The new level.
         to: u32,
@@ -268,6 +272,83 @@ pub enum Command {
         /// The last number to skip.
         upto: u64,
     },
+    /// Raises the cluster to level 9, as all of the following commands do, and changes nothing else.
+    RaiseToQueueRules,
+    /// As `DeclareQueue`, with arguments.
+    DeclareQueueWithArguments {
+        /// The virtual host.
+        virtual_host: String,
+        /// The queue.
+        queue: Box<QueueSpec>,
+    },
+    /// As `DeclareExchange`, with arguments. For a delayed exchange the answer is its internal queue.
+    DeclareExchangeWithArguments {
+        /// The virtual host.
+        virtual_host: String,
+        /// Its name.
+        name: String,
+        /// The exchange.
+        exchange: ExchangeRecord,
+        /// Its arguments.
+        arguments: ExchangeArguments,
+    },
+    /// Makes a binding of any kind.
+    BindExtended {
+        /// The virtual host.
+        virtual_host: String,
+        /// The binding.
+        binding: ExtendedBinding,
+    },
+    /// Removes a binding of any kind.
+    UnbindExtended {
+        /// The virtual host.
+        virtual_host: String,
+        /// The binding.
+        binding: ExtendedBinding,
+    },
+    /// As `DeclareTopic`, with attributes for its queues.
+    DeclareTopicWithAttributes {
+        /// The topic.
+        topic: TopicSpec,
+        /// Its partitions.
+        log: Option<TopicLogSpec>,
+        /// The attributes.
+        attributes: TopicAttributes,
+    },
+    /// As `DeclareUser`, with limits and topic permissions.
+    DeclareUserWithLimits {
+        /// The user.
+        user: UserSpec,
+        /// The hash of a new password.
+        password_hash: Option<String>,
+        /// Its limits.
+        limits: UserLimits,
+    },
+    /// Adds or replaces a policy.
+    PutPolicy(Box<Policy>),
+    /// Deletes a policy.
+    DeletePolicy {
+        /// The virtual host.
+        virtual_host: String,
+        /// Its kind.
+        kind: PolicyKind,
+        /// Its name.
+        name: String,
+    },
+    /// Adds a virtual host, or replaces its settings.
+    PutVirtualHost {
+        /// Its name.
+        name: String,
+        /// Its settings.
+        settings: HostSettings,
+    },
+    /// Deletes a virtual host with all that is in it, and all permissions on it. The answer names its queues.
+    DeleteVirtualHost {
+        /// Its name.
+        name: String,
+    },
+    /// Replaces the virtual hosts and policies that the cluster's spec manages: all of them, or none.
+    SetManaged(Managed),
 }
 
 impl Command {
@@ -371,6 +452,24 @@ pub enum Denied {
     /// The nodes, or what is declared, have changed since whoever asked looked. Said by the leader, and only to who told it how far it
     /// had seen.
     Overtaken,
+    /// As `Inequivalent`, but the values are worded and quoted already, as one may be absent.
+    InequivalentArgument {
+        /// What kind of thing it is.
+        kind: KindName,
+        /// Its name.
+        name: String,
+        /// The argument that differs.
+        argument: String,
+        /// What was declared.
+        received: String,
+        /// What it has.
+        current: String,
+    },
+    /// It is invalid or beyond a limit. To try again does not help.
+    Precondition {
+        /// Why, as a sentence.
+        reason: String,
+    },
 }
 
 /// What kind of thing a refusal speaks of.

@@ -93,6 +93,7 @@ impl Known {
             (&topic.virtual_host, &topic.name, &topic.owner_uid, &drift).hash(&mut hasher);
             (topic.adopt, topic.mirrors, &topic.bindings, &topic.queues).hash(&mut hasher);
             catalogue.topic_log(topic).hash(&mut hasher);
+            catalogue.topic_attributes(topic).iter().for_each(|of_queue| of_queue.hash(&mut hasher));
             Comparison { drift, version: hasher.finish() }
         })
     }

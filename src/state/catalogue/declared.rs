@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{BindingRecord, Catalogue, TopicSpec};
+use super::{BindingRecord, Catalogue, Command, ExtendedBinding, TopicSpec};
 
 /// Bytes that an exchange takes without its name and its bindings, about.
 const EXCHANGE_BYTES: usize = 512;
@@ -20,14 +20,31 @@ pub enum Declared<'a> {
     Queue(&'a str),
     /// A binding of a queue.
     Binding(&'a BindingRecord),
+    /// A binding with arguments, or between exchanges.
+    ExtendedBinding(&'a ExtendedBinding),
 }
 
-impl Declared<'_> {
+impl<'a> Declared<'a> {
+    /// Returns what a client's command may add.
+    pub fn added_by(command: &'a Command) -> Option<Self> {
+        match command {
+            Command::DeclareExchange { name, .. } | Command::DeclareExchangeWithArguments { name, .. } => {
+                Some(Self::Exchange(name))
+            }
+            Command::DeclareQueue { name, .. } | Command::DeclareLog { name, .. } => Some(Self::Queue(name)),
+            Command::DeclareQueueWithArguments { queue, .. } => Some(Self::Queue(&queue.name)),
+            Command::Bind { binding, .. } => Some(Self::Binding(binding)),
+            Command::BindExtended { binding, .. } => Some(Self::ExtendedBinding(binding)),
+            _ => None,
+        }
+    }
+
     /// The memory that it takes on each node, about, where it shares none.
     pub fn bytes(self) -> u64 {
         match self {
             Self::Exchange(name) => (EXCHANGE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
             Self::Queue(name) => (QUEUE_BYTES + COPIES_OF_A_NAME * name.len()) as u64,
+            Self::ExtendedBinding(binding) => binding.bytes(),
             Self::Binding(binding) => binding.own_bytes() + BindingRecord::bytes_of_key(&binding.key),
         }
     }
@@ -39,6 +56,9 @@ impl Catalogue {
         match declared {
             Declared::Exchange(name) => self.named_bytes < most || self.exchange(host, name).is_some(),
             Declared::Queue(name) => self.named_bytes < most || self.queue(host, name).is_some(),
+            Declared::ExtendedBinding(binding) => {
+                self.binding_bytes < most || self.unless_extended_changes(host, binding, true).is_some()
+            }
             Declared::Binding(binding) => {
                 self.binding_bytes < most
                     || self.records.virtual_hosts.get(host).is_some_and(|content| content.bindings.contains(binding))
@@ -102,7 +122,7 @@ mod tests {
     use ferrymq_core::ExchangeKind;
 
     use super::*;
-    use crate::{Answer, Command, TopicBindingSpec, TopicQueueSpec, lost::tests::of};
+    use crate::{Answer, TopicBindingSpec, TopicQueueSpec, lost::tests::of};
 
     /// Each of its queues is bound by all of these keys, to its own exchange and to `amq.topic`.
     fn topic(name: &str, queues: &[&str], keys: &[&str]) -> TopicSpec {

@@ -1,9 +1,14 @@
 //! The level of each command: docs/decisions/0023-levels.md. The broker's `level.rs` lists all levels.
 
-use crate::{Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING};
+use ferrymq_core::ExchangeKind;
+
+use crate::{Answer, Catalogue, Command, LEVEL_OF_REMOVAL, LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING};
 
 /// The highest level that this version supports.
-pub const LATEST_LEVEL: u32 = 8;
+pub const LATEST_LEVEL: u32 = 9;
+
+/// The level of queue attributes, routing beyond one key at one exchange, policies, virtual hosts and limits.
+pub const LEVEL_OF_QUEUE_RULES: u32 = 9;
 
 /// Why a broker does not go on that met what it does not know.
 pub const OUTGROWN: &str =
@@ -18,8 +23,40 @@ impl Command {
             Self::DrainWithoutUnused { .. } => LEVEL_OF_REMOVAL,
             Self::RestoreAgain { .. } => LEVEL_OF_RESTORING_AGAIN,
             Self::SkipOffsets { .. } => LEVEL_OF_SKIPPING,
+            Self::RaiseToQueueRules
+            | Self::DeclareQueueWithArguments { .. }
+            | Self::DeclareExchangeWithArguments { .. }
+            | Self::BindExtended { .. }
+            | Self::UnbindExtended { .. }
+            | Self::DeclareTopicWithAttributes { .. }
+            | Self::DeclareUserWithLimits { .. }
+            | Self::DeletePolicy { .. }
+            | Self::PutVirtualHost { .. }
+            | Self::DeleteVirtualHost { .. }
+            | Self::PutPolicy(_)
+            | Self::SetManaged(_) => LEVEL_OF_QUEUE_RULES,
+            Self::DeclareExchange { exchange, .. } if exchange.kind == ExchangeKind::Headers => LEVEL_OF_QUEUE_RULES,
+            Self::DeclareTopic { topic, .. } | Self::DeclareTopicWithLog { topic, .. }
+                if topic.kind == ExchangeKind::Headers =>
+            {
+                LEVEL_OF_QUEUE_RULES
+            }
             // Also the parts of a catalogue to restore: they come before there is a cluster to have a level.
             _ => 0,
         }
+    }
+}
+
+impl Catalogue {
+    /// Raises the cluster, and does what each level does as it is reached.
+    pub(crate) fn raise_level(&mut self, to: u32) -> Answer {
+        self.level = self.level.max(to);
+        self.keep_spread();
+        self.keep_pools_even();
+        if self.level >= LEVEL_OF_QUEUE_RULES {
+            let hosts: Vec<String> = self.records.virtual_hosts.keys().cloned().collect();
+            hosts.iter().for_each(|host| self.add_built_in_exchanges(host));
+        }
+        Answer::Done
     }
 }

@@ -11,7 +11,7 @@ use super::{
     logs::{LogRecords, MOST_PARTITIONS},
     records::Records,
 };
-use crate::{LATEST_LEVEL, OUTGROWN};
+use crate::{LATEST_LEVEL, LEVEL_OF_QUEUE_RULES, OUTGROWN, extensions::Extensions};
 
 /// The snapshot's and the commands' version: the first byte of each.
 const VERSION: u8 = 1;
@@ -33,6 +33,8 @@ const VERSION_WITH_GIVEN_UP: u8 = 8;
 const VERSION_WITH_PARTS: u8 = 9;
 /// A snapshot with logs that skip offsets: they stand in the place of those parts, which a formed cluster has none of.
 const VERSION_WITH_SKIPPED: u8 = 10;
+/// A snapshot from level 9 on: tagged sections, the last of which is a snapshot of one of the versions above.
+const VERSION_WITH_SECTIONS: u8 = 11;
 
 /// The highest numbers of a snapshot. None was ever counted so far; what is counted on from there has room.
 const MAX_NUMBER: u64 = 1 << 62;
@@ -107,29 +109,38 @@ impl StateMachine {
     /// The whole state, as bytes.
     pub fn saved(&self) -> Bytes {
         let Catalogue { records, logs, draining, users, restoration, heirs, level, given_up, .. } = &self.catalogue;
+        let mut sections = Vec::new();
+        if *level >= LEVEL_OF_QUEUE_RULES {
+            let Ok(written) = self.catalogue.extensions.write(vec![VERSION_WITH_SECTIONS]) else { return Bytes::new() };
+            sections = written;
+        }
+        let head = |version| {
+            sections.push(version);
+            sections
+        };
         let saved = if let Some(parts) = &self.catalogue.parts {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up, parts);
-            postcard::to_extend(&all, vec![VERSION_WITH_PARTS])
+            postcard::to_extend(&all, head(VERSION_WITH_PARTS))
         } else if !self.catalogue.skipped.is_empty() {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up, &self.catalogue.skipped);
-            postcard::to_extend(&all, vec![VERSION_WITH_SKIPPED])
+            postcard::to_extend(&all, head(VERSION_WITH_SKIPPED))
         } else if !given_up.is_empty() {
             let all = (records, logs, draining, users, restoration, heirs, level, given_up);
-            postcard::to_extend(&all, vec![VERSION_WITH_GIVEN_UP])
+            postcard::to_extend(&all, head(VERSION_WITH_GIVEN_UP))
         } else if *level > 0 {
-            postcard::to_extend(&(records, logs, draining, users, restoration, heirs, level), vec![VERSION_WITH_LEVEL])
+            postcard::to_extend(&(records, logs, draining, users, restoration, heirs, level), head(VERSION_WITH_LEVEL))
         } else if !heirs.is_empty() {
-            postcard::to_extend(&(records, logs, draining, users, restoration, heirs), vec![VERSION_WITH_HEIRS])
+            postcard::to_extend(&(records, logs, draining, users, restoration, heirs), head(VERSION_WITH_HEIRS))
         } else if restoration.is_some() {
-            postcard::to_extend(&(records, logs, draining, users, restoration), vec![VERSION_WITH_RESTORATION])
+            postcard::to_extend(&(records, logs, draining, users, restoration), head(VERSION_WITH_RESTORATION))
         } else if !users.is_untouched() {
-            postcard::to_extend(&(records, logs, draining, users), vec![VERSION_WITH_USERS])
+            postcard::to_extend(&(records, logs, draining, users), head(VERSION_WITH_USERS))
         } else if !draining.is_empty() {
-            postcard::to_extend(&(records, logs, draining), vec![VERSION_WITH_DRAINING])
+            postcard::to_extend(&(records, logs, draining), head(VERSION_WITH_DRAINING))
         } else if !logs.is_empty() {
-            postcard::to_extend(&(records, logs), vec![VERSION_WITH_LOGS])
+            postcard::to_extend(&(records, logs), head(VERSION_WITH_LOGS))
         } else {
-            postcard::to_extend(records, vec![VERSION])
+            postcard::to_extend(records, head(VERSION))
         };
         saved.map(Bytes::from).unwrap_or_default()
     }
@@ -151,6 +162,18 @@ impl StateMachine {
 
 /// The catalogue of a snapshot of this or an earlier version.
 pub(crate) fn read_saved(snapshot: &[u8]) -> Result<Catalogue, String> {
+    let Some(sections) = snapshot.strip_prefix(&[VERSION_WITH_SECTIONS]) else { return read_records(snapshot) };
+    let (extensions, records) = Extensions::read(sections)?;
+    let mut catalogue = read_records(records)?;
+    if catalogue.level < LEVEL_OF_QUEUE_RULES {
+        return Err("the catalogue's snapshot has sections, but not their level".into());
+    }
+    catalogue.take_extensions(extensions);
+    Ok(catalogue)
+}
+
+/// Reads a snapshot that has no sections.
+fn read_records(snapshot: &[u8]) -> Result<Catalogue, String> {
     let Some((version, bytes)) = snapshot.split_first() else { return Err("the catalogue's snapshot is empty".into()) };
     let (mut heirs, mut level, mut given_up) = (BTreeMap::new(), 0, BTreeSet::new());
     let (mut parts, mut skipped) = (None, BTreeMap::new());

@@ -11,7 +11,7 @@ use std::{
 
 use ferrymq_queue::{QueueId, partition_of};
 
-use super::{logs::partition_named, state::Target};
+use super::{logs::partition_named, routes::Target};
 
 /// A partition's queue and shard; none where somebody deleted it.
 pub(crate) type Partition = Option<Target>;
@@ -105,6 +105,15 @@ impl Partitions {
         if let Some(topics) = self.topics.get_mut(host) {
             topics.remove(topic);
         }
+    }
+
+    pub(crate) fn remove_host(&mut self, host: &str) {
+        self.topics.remove(host);
+    }
+
+    /// Returns the queues that are partitions of a topic.
+    pub(crate) fn queues_of(&self, host: &str, topic: &str) -> Option<Arc<BTreeSet<QueueId>>> {
+        self.get(host, topic).map(|topic| topic.queues.clone())
     }
 
     fn get(&self, host: &str, topic: &str) -> Option<&OfTopic> {

@@ -46,9 +46,13 @@ fn every_version_makes_the_same_of_a_log() {
 #[test]
 #[ignore = "writes what this version makes, before it is released"]
 fn record() {
-    let path = Path::new(FOLDER).join(concat!(env!("CARGO_PKG_VERSION"), ".log"));
+    let path = Path::new(FOLDER).join(format!("{}-level-{}.log", env!("CARGO_PKG_VERSION"), crate::LATEST_LEVEL));
     assert!(!path.exists(), "{} is recorded already", path.display());
-    let log: Vec<Bytes> = story().iter().map(|command| StateMachine::encode(command).unwrap()).collect();
+    let log: Vec<Bytes> = [story(), crate::tests::story()]
+        .concat()
+        .iter()
+        .map(|command| StateMachine::encode(command).unwrap())
+        .collect();
     let lines: String = log.iter().map(|command| hex(command) + "\n").collect();
     let (state, machine) = replay(&log, false);
     fs::create_dir_all(FOLDER).unwrap();
@@ -161,6 +165,26 @@ fn in_words(catalogue: &Catalogue) -> String {
     }
     for ((host, name), TopicLogSpec { partitions, retention }) in &catalogue.logs.topics {
         line(format!("partitions of {name} in {host}: {partitions}, each {}", kept(*retention)));
+    }
+    text + &rules_in_words(catalogue)
+}
+
+/// What came with level 9. Records are shown as they are stored.
+fn rules_in_words(catalogue: &Catalogue) -> String {
+    fn stored(value: &impl serde::Serialize) -> String {
+        hex(&postcard::to_allocvec(value).unwrap())
+    }
+    let mut text = String::new();
+    for (host, content) in &catalogue.records.virtual_hosts {
+        for (name, queue) in &content.queues {
+            if let Some(it) = catalogue.configuration(QueueId::new(queue.id).unwrap()) {
+                writeln!(text, "attributes of {name} in {host}, revision {}: {}", it.revision, stored(&it.attributes))
+                    .unwrap();
+            }
+        }
+    }
+    if catalogue.level >= crate::LEVEL_OF_QUEUE_RULES {
+        writeln!(text, "sections: {}", hex(&catalogue.extensions.write(Vec::new()).unwrap())).unwrap();
     }
     text
 }

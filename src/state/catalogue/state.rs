@@ -1,25 +1,24 @@
-//! The catalogue, and the routing that follows from it.
+//! The catalogue, and the indexes that follow from its records.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, PoisonError, RwLock, atomic::AtomicU32},
+    sync::Arc,
 };
 
-use ferrymq_core::ExchangeKind;
-use ferrymq_queue::{Exchange, Match, QueueId};
+use ferrymq_queue::QueueId;
 
+use super::attributes::Configurations;
+use super::bindings::Destination;
 use super::comparisons::Comparisons;
 use super::declared::Declared;
+use super::extensions::Extensions;
 use super::logs::LogRecords;
-use super::partitions::{BoundPartitions, Partitions};
+use super::partitions::Partitions;
 use super::parts::Parts;
 use super::records::{BindingRecord, ExchangeRecord, Owner, QueueRecord, Records, VirtualHostRecords};
 use super::restoration::Restoration;
+use super::routes::{Bindings, Target};
 use super::users::{DeclaredUsers, UserIndex};
-
-/// The exchanges that every virtual host has.
-pub(crate) const BUILT_IN_EXCHANGES: [(&str, ExchangeKind); 3] =
-    [("amq.direct", ExchangeKind::Direct), ("amq.fanout", ExchangeKind::Fanout), ("amq.topic", ExchangeKind::Topic)];
 
 /// What there is. Changed only by [`Catalogue::apply`], on every node alike.
 #[derive(Default)]
@@ -50,7 +49,15 @@ pub struct Catalogue {
     pub(crate) user_index: UserIndex,
     pub(crate) partitions: Partitions,
     pub(crate) comparisons: Comparisons,
-    routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
+    pub(crate) extensions: Extensions,
+    pub(crate) configurations: Configurations,
+    /// Some policy sets an alternate exchange.
+    pub(crate) has_alternate_policy: bool,
+    /// Virtual host and name of each delayed exchange, by the number of its queue.
+    pub(crate) delay_queues: HashMap<u64, (String, String)>,
+    /// Virtual host, destination and source of the extended bindings.
+    pub(crate) sources: BTreeSet<(String, Destination, String)>,
+    pub(crate) routes: HashMap<String, HashMap<String, Arc<Bindings>>>,
     names: HashMap<QueueId, (String, String)>,
     /// The memory that all bindings take, about.
     pub binding_bytes: u64,
@@ -62,113 +69,6 @@ pub struct Catalogue {
     exclusive: BTreeSet<(Owner, QueueId)>,
     /// Queues by shard.
     pub(crate) queues_in_shard: HashMap<u32, BTreeSet<u64>>,
-}
-
-/// A queue, and the shard that it is in: for as long as it lives, or until that shard is lost.
-pub type Target = (QueueId, u32);
-
-/// The bindings of an exchange. They have a lock of their own, which is taken after the catalogue's: a message is matched with
-/// them while others use the catalogue. That waits for this lock when a binding changes, so no costly match holds it.
-#[derive(Debug)]
-struct Bindings(RwLock<Exchange<Target>>);
-
-impl Bindings {
-    fn new(kind: ExchangeKind) -> Arc<Self> {
-        Arc::new(Self(RwLock::new(Exchange::new(kind))))
-    }
-
-    /// Returns whether the key has come with this.
-    fn bind(&self, key: &str, queue: Target) -> bool {
-        let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        exchange.bind(key, queue) && exchange.queues_bound_by(key) == 1
-    }
-
-    /// Returns whether the key has gone with this.
-    fn unbind(&self, key: &str, queue: Target) -> bool {
-        let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        exchange.unbind(key, queue) && exchange.queues_bound_by(key) == 0
-    }
-
-    /// A queue is in another shard. No message that is being matched misses it.
-    fn moved(&self, key: &str, (queue, from): Target, to: u32) {
-        let mut exchange = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        if exchange.unbind(key, (queue, from)) {
-            exchange.bind(key, (queue, to));
-        }
-    }
-
-    fn begin_match<'a>(&self, key: &'a str) -> Match<'a, Target> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).begin_match(key)
-    }
-
-    fn is_unused(&self) -> bool {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).is_unused()
-    }
-}
-
-/// Where a message goes.
-#[derive(Debug)]
-pub enum Routed {
-    /// There is no such exchange.
-    NoExchange,
-    /// Clients may not publish to it.
-    Internal,
-    /// To these queues.
-    To(Queues),
-    /// To a partition that the topic has not: it has so many.
-    NoPartition {
-        /// The number of partitions.
-        partitions: u32,
-    },
-}
-
-/// The queues that a message goes to, which are found without the catalogue.
-#[derive(Debug)]
-pub struct Queues {
-    /// Those that are bound.
-    bound: Option<Arc<Bindings>>,
-    /// The one that is named, or the partition.
-    one: Option<Target>,
-    /// What becomes of partitions among those that are bound.
-    partitions: BoundPartitions,
-}
-
-impl Queues {
-    /// The same, but for the partition, and for those that are bound in its place.
-    pub fn without_partition(self) -> Self {
-        let partitions = match self.partitions {
-            BoundPartitions::InPlace(own) => BoundPartitions::PassedOver(own),
-            other => other,
-        };
-        Self { bound: self.bound, one: None, partitions }
-    }
-
-    /// Returns all of them for a message with this key, each once. This can take milliseconds, and holds no lock meanwhile.
-    pub fn find(&self, key: &str) -> Vec<Target> {
-        let bound = self.bound.as_ref().map(|bound| bound.begin_match(key).finish());
-        self.with_one(bound.unwrap_or_default())
-    }
-
-    /// The same at once, unless the key leads to more than so many places among the patterns.
-    pub fn find_within(&self, places: usize, key: &str) -> Option<Vec<Target>> {
-        let mut queues = Vec::new();
-        if let Some(bound) = &self.bound
-            && !bound.0.read().unwrap_or_else(PoisonError::into_inner).route_within(places, key, &mut queues)
-        {
-            return None;
-        }
-        Some(self.with_one(queues))
-    }
-
-    fn with_one(&self, mut queues: Vec<Target>) -> Vec<Target> {
-        match &self.partitions {
-            BoundPartitions::InPlace(own) if queues.iter().any(|(queue, _)| own.contains(queue)) => return queues,
-            BoundPartitions::PassedOver(own) => queues.retain(|(queue, _)| !own.contains(queue)),
-            BoundPartitions::InPlace(_) | BoundPartitions::AsAnyQueue => {}
-        }
-        queues.extend(self.one.filter(|one| !queues.contains(one)));
-        queues
-    }
 }
 
 impl Catalogue {
@@ -203,29 +103,6 @@ impl Catalogue {
     /// Whether the cluster is formed.
     pub fn is_formed(&self) -> bool {
         !self.records.cluster_id.is_empty()
-    }
-
-    /// Where a message goes. Of a topic's partitions it is the one that is wanted; else, at a direct exchange, those that are
-    /// bound by the key; else the key's, and where there is no key the next in turn. Costs the same whatever is bound: who may
-    /// not publish is refused before that is looked at.
-    pub fn route(&self, (host, exchange, key): (&str, &str, &str), partition: Option<u32>, turn: &AtomicU32) -> Routed {
-        let Some(content) = self.records.virtual_hosts.get(host) else { return Routed::NoExchange };
-        if exchange.is_empty() {
-            let one = content.queues.get(key).and_then(target);
-            return Routed::To(Queues { bound: None, one, partitions: BoundPartitions::AsAnyQueue });
-        }
-        let Some(bound) = self.routes.get(host).and_then(|routes| routes.get(exchange)) else {
-            return Routed::NoExchange;
-        };
-        let record = content.exchanges.get(exchange);
-        if record.is_some_and(|record| record.internal) {
-            return Routed::Internal;
-        }
-        let is_direct = record.is_some_and(|record| record.kind == ExchangeKind::Direct);
-        match self.partitions.partition_for((host, exchange, key), is_direct, partition, turn) {
-            Ok((one, partitions)) => Routed::To(Queues { bound: Some(bound.clone()), one, partitions }),
-            Err(partitions) => Routed::NoPartition { partitions },
-        }
     }
 
     /// A queue by name.
@@ -264,9 +141,7 @@ impl Catalogue {
             return;
         }
         self.records.virtual_hosts.insert(host.to_owned(), VirtualHostRecords::default());
-        for (name, kind) in BUILT_IN_EXCHANGES {
-            self.add_exchange(host, name, ExchangeRecord { kind, durable: true, auto_delete: false, internal: false });
-        }
+        self.add_built_in_exchanges(host);
     }
 
     pub(crate) fn add_exchange(&mut self, host: &str, name: &str, exchange: ExchangeRecord) {
@@ -279,7 +154,8 @@ impl Catalogue {
         }
     }
 
-    pub(crate) fn remove_exchange(&mut self, host: &str, name: &str) {
+    /// Removes an exchange and its plain bindings, as a step of [`Self::remove_exchange`].
+    pub(crate) fn remove_exchange_record(&mut self, host: &str, name: &str) {
         // A topic has its exchange made again, and its partitions are there still.
         if !self.records.topics.contains_key(&(host.to_owned(), name.to_owned())) {
             self.forget_topic_log(host, name);
@@ -329,7 +205,15 @@ impl Catalogue {
         for binding in bindings {
             self.remove_binding(host, &binding, id);
         }
+        for source in self.unbind_destination(host, Destination::Queue(name.to_owned())) {
+            self.remove_exchange(host, &source);
+        }
         let queue = self.records.virtual_hosts.get_mut(host)?.queues.remove(name)?;
+        self.remove_queue_rules(queue.id);
+        // A restored shard may know that a delayed exchange's queue was deleted. Then so was the exchange.
+        if let Some((_, exchange)) = self.delay_queues.remove(&queue.id) {
+            self.remove_exchange(host, &exchange);
+        }
         self.named_bytes = self.named_bytes.saturating_sub(Declared::Queue(name).bytes());
         self.comparisons.forget_those_with(host, name);
         self.names.remove(&id);
@@ -399,25 +283,26 @@ impl Catalogue {
         if let Some(queues) = self.queues_in_shard.remove(&from) {
             self.queues_in_shard.insert(to, queues);
         }
+        self.move_extended_bindings(from, to);
         self.index_all_partitions();
     }
 
     /// How many queues are bound to an exchange by just this key or pattern.
     pub(crate) fn queues_bound_by(&self, host: &str, exchange: &str, key: &str) -> usize {
-        let route = self.routes.get(host).and_then(|routes| routes.get(exchange));
-        route.map_or(0, |route| route.0.read().unwrap_or_else(PoisonError::into_inner).queues_bound_by(key))
+        let route = self.route_of(host, exchange);
+        route.map_or(0, |route| route.queues_bound_by(key))
     }
 
     /// Whether an exchange has no bindings.
     pub(crate) fn is_unused(&self, host: &str, exchange: &str) -> bool {
-        self.routes.get(host).and_then(|routes| routes.get(exchange)).is_none_or(|route| route.is_unused())
+        self.route_of(host, exchange).is_none_or(|route| route.is_unused())
     }
 
     fn routes_of(&mut self, host: &str) -> &mut HashMap<String, Arc<Bindings>> {
         self.routes.entry(host.to_owned()).or_default()
     }
 
-    fn target(&self, queue: QueueId) -> Option<Target> {
+    pub(crate) fn target(&self, queue: QueueId) -> Option<Target> {
         target(self.queue_by_id(queue)?.2)
     }
 
@@ -438,13 +323,15 @@ impl Catalogue {
     }
 }
 
-fn target(queue: &QueueRecord) -> Option<Target> {
+pub(crate) fn target(queue: &QueueRecord) -> Option<Target> {
     Some((QueueId::new(queue.id)?, queue.shard))
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
+
+    use ferrymq_core::ExchangeKind;
 
     use super::*;
     use crate::{Answer, Command, NodeRecord, timing::fastest};

@@ -8,7 +8,7 @@ use std::{
 use ferrymq_queue::QueueId;
 
 use super::{
-    Catalogue,
+    Catalogue, Destination,
     apply::{denied, exchange_differs, no_virtual_host},
     command::{Answer, Denied, KindName},
     records::{BindingRecord, ExchangeRecord, QueueRecord, TopicBindingSpec, TopicRecord, TopicSpec},
@@ -199,6 +199,9 @@ impl Catalogue {
     pub fn is_bound_by_others(&self, topic: &TopicSpec, queue: QueueId) -> bool {
         let Some((host, name, _)) = self.queue_by_id(queue) else { return false };
         let Some(content) = self.records.virtual_hosts.get(host) else { return false };
+        if self.sources_of(host, &Destination::Queue(name.to_owned())).next().is_some() {
+            return true;
+        }
         let others = self.exchanges_of(queue).filter(|exchange| *exchange != topic.name);
         let mut bindings = others.flat_map(|exchange| content.bindings_between(exchange, name));
         bindings.any(|there| !topic.bindings.iter().any(|own| own.source == there.exchange && own.key == there.key))
@@ -223,6 +226,7 @@ impl Catalogue {
         }
         let Some(record) = self.records.topics.remove(&key) else { return Answer::Gone { queues: Vec::new() } };
         self.comparisons.remove(&record.spec);
+        self.extensions.topics.remove(&key);
         if !delete {
             if self.exchange(host, name).is_none() {
                 self.forget_topic_log(host, name);
@@ -269,11 +273,15 @@ impl Catalogue {
             }
             Some(_) => {}
         }
+        let attributes = self.topic_attributes(topic);
         for queue in &topic.queues {
             match self.queue(host, &queue.name) {
                 None => note(format_args!("queue {} is missing", queue.name)),
                 Some(current) if !self.fits_a_topic(current) => {
                     note(format_args!("queue {} is another one", queue.name))
+                }
+                Some(current) if !self.has_topic_attributes(current.id, attributes.get(&queue.name)) => {
+                    note(format_args!("queue {} has other attributes", queue.name))
                 }
                 Some(_) => {}
             }

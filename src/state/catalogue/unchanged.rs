@@ -1,37 +1,56 @@
 //! Commands of clients that would change nothing, and what they would be answered. No command goes by that.
 
+use ferrymq_core::QueueAttributes;
+
 use super::{
-    Catalogue,
-    apply::{denied, exchange_differs, no_virtual_host, queue_differs},
+    Catalogue, ExchangeArguments, LEVEL_OF_QUEUE_RULES, QueueSpec,
+    apply::{denied, no_virtual_host},
     command::{Answer, Command, Denied, KindName},
     records::{BindingRecord, QueueRecord},
 };
 
 impl Catalogue {
-    /// What a client's command would be answered now, where it is certain to leave all as it is.
+    /// What a client's command would be answered now, where it is certain to leave all as it is. That it would raise the
+    /// level does not count, unless that is all it is for.
     pub fn answer_if_unchanged(&self, command: &Command) -> Option<Answer> {
         let found = |queue: &QueueRecord| Answer::Queue { id: queue.id, shard: queue.shard, made: false };
         match command {
             Command::DeclareExchange { virtual_host, name, exchange } => {
-                let current = self.exchange(virtual_host, name)?;
-                Some(exchange_differs(name, exchange, current).unwrap_or(Answer::Done))
+                self.unless_exchange_is_new(virtual_host, name, exchange, &ExchangeArguments::default())
             }
             Command::DeleteExchange { virtual_host, name, if_unused } => {
                 self.unless_exchange_goes(virtual_host, name, *if_unused)
             }
-            Command::DeclareQueue { virtual_host, name, durable, auto_delete, exclusive, .. } => {
-                let current = self.queue(virtual_host, name)?;
-                let differs = self.is_log_instead(name, current.id);
-                let differs = differs.or_else(|| queue_differs(name, *durable, *auto_delete, *exclusive, current));
-                Some(differs.unwrap_or_else(|| found(current)))
+            &Command::DeclareQueue { ref virtual_host, ref name, durable, auto_delete, exclusive, mirrors } => {
+                let (name, arguments) = (name.clone(), QueueAttributes::default());
+                let queue = QueueSpec { name, durable, auto_delete, exclusive, mirrors, arguments };
+                self.unless_queue_is_new(virtual_host, &queue)
             }
             Command::DeclareLog { virtual_host, name, retention, .. } => {
-                let current = self.queue(virtual_host, name)?;
+                let Some(current) = self.queue(virtual_host, name) else {
+                    return self.over_queue_limit(virtual_host, [name]);
+                };
                 let kept = self.logs.queues.get(&current.id).copied();
                 Some(self.log_differs(name, *retention, kept).unwrap_or_else(|| found(current)))
             }
             Command::Bind { virtual_host, binding } => self.unless_binding_changes(virtual_host, binding, true),
             Command::Unbind { virtual_host, binding } => self.unless_binding_changes(virtual_host, binding, false),
+            Command::RaiseToQueueRules => (self.level >= LEVEL_OF_QUEUE_RULES).then_some(Answer::Done),
+            Command::DeclareQueueWithArguments { virtual_host, queue } => self.unless_queue_is_new(virtual_host, queue),
+            Command::DeclareExchangeWithArguments { virtual_host, name, exchange, arguments } => {
+                self.unless_exchange_is_new(virtual_host, name, exchange, arguments)
+            }
+            Command::BindExtended { virtual_host, binding } => {
+                self.unless_extended_changes(virtual_host, binding, true)
+            }
+            Command::UnbindExtended { virtual_host, binding } => {
+                self.unless_extended_changes(virtual_host, binding, false)
+            }
+            Command::PutPolicy(policy) => self.unless_policy_changes(policy),
+            Command::DeletePolicy { virtual_host, kind, name } => self.unless_policy_goes((virtual_host, *kind, name)),
+            Command::PutVirtualHost { name, settings } => self.unless_host_changes(name, *settings),
+            Command::DeleteVirtualHost { name } => self.unless_host_goes(name),
+            Command::SetManaged(managed) => self.unless_managed_changes(managed),
             _ => None,
         }
     }
@@ -49,7 +68,12 @@ impl Catalogue {
         (self.exchange(host, name).is_none() && !forgets).then_some(Answer::Done)
     }
 
-    fn unless_binding_changes(&self, host: &str, binding: &BindingRecord, is_wanted: bool) -> Option<Answer> {
+    pub(crate) fn unless_binding_changes(
+        &self,
+        host: &str,
+        binding: &BindingRecord,
+        is_wanted: bool,
+    ) -> Option<Answer> {
         if let Err(answer) = self.bound_queue(host, binding) {
             return Some(*answer);
         }

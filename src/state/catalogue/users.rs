@@ -16,7 +16,7 @@ use super::{
     command::{Answer, Denied},
     records::UserRecord,
 };
-use crate::rights::Rights;
+use crate::{UserLimits, rights::Rights};
 
 /// What a user may do on a virtual host: regular expressions for the names of exchanges and queues; an empty one matches
 /// none.
@@ -104,7 +104,8 @@ impl Catalogue {
     /// Makes rights of what was kept.
     pub(crate) fn index_users(&mut self) {
         let declared = self.users.by_name.iter();
-        self.user_index.rights = declared.map(|(name, user)| (name.clone(), rights_of(&user.spec))).collect();
+        self.user_index.rights =
+            declared.map(|(name, user)| (name.clone(), rights_of(&user.spec, self.user_limits(name)))).collect();
     }
 
     /// A number that changes whenever a user does.
@@ -142,6 +143,7 @@ impl Catalogue {
     pub(crate) fn take_in(&mut self, users: Vec<(String, UserRecord)>) {
         for (name, user) in users {
             self.users.by_name.remove(&name);
+            self.extensions.users.remove(&name);
             self.user_index.rights.remove(&name);
             self.records.users.insert(name, user);
         }
@@ -183,7 +185,7 @@ impl Catalogue {
     }
 
     /// Makes a user, or makes it what is declared. Without a hash it keeps its password.
-    pub(crate) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>) -> Answer {
+    pub(crate) fn declare_user(&mut self, spec: UserSpec, password_hash: Option<String>, limits: UserLimits) -> Answer {
         let before = self.users.by_name.get(&spec.name);
         if let Some(before) = before {
             let owner = &before.spec;
@@ -193,10 +195,10 @@ impl Catalogue {
         } else if self.records.users.contains_key(&spec.name) {
             return denied(Denied::UserOfCluster { name: spec.name });
         }
-        let unknown =
-            |permission: &&PermissionRecord| !self.records.virtual_hosts.contains_key(&permission.virtual_host);
-        if let Some(permission) = spec.permissions.iter().find(unknown) {
-            return no_virtual_host(&permission.virtual_host);
+        let of_topics = limits.topic_permissions.iter().map(|permission| &permission.virtual_host);
+        let mut hosts = spec.permissions.iter().map(|permission| &permission.virtual_host).chain(of_topics);
+        if let Some(host) = hosts.find(|host| !self.records.virtual_hosts.contains_key(*host)) {
+            return no_virtual_host(host);
         }
         let password_hash = match (password_hash, self.records.users.get(&spec.name)) {
             (Some(hash), _) => hash,
@@ -211,10 +213,27 @@ impl Catalogue {
         let number = before.map(|user| user.number).unwrap_or_else(|| self.users.last + 1);
         self.users.last = self.users.last.max(number);
         self.records.users.insert(spec.name.clone(), UserRecord { password_hash, loopback_only: false });
-        self.user_index.rights.insert(spec.name.clone(), rights_of(&spec));
+        self.user_index.rights.insert(spec.name.clone(), rights_of(&spec, &limits));
+        if limits == UserLimits::default() {
+            self.extensions.users.remove(&spec.name);
+        } else {
+            self.extensions.users.insert(spec.name.clone(), limits);
+        }
         self.user_index.version += 1;
         self.users.by_name.insert(spec.name.clone(), DeclaredUser { number, spec });
         Answer::Done
+    }
+
+    /// Removes all permissions on a deleted virtual host, so that none holds for a later one of that name.
+    pub(crate) fn revoke_permissions_on(&mut self, host: &str) {
+        for user in self.users.by_name.values_mut() {
+            user.spec.permissions.retain(|permission| permission.virtual_host != host);
+        }
+        for limits in self.extensions.users.values_mut() {
+            limits.topic_permissions.retain(|permission| permission.virtual_host != host);
+        }
+        self.index_users();
+        self.user_index.version += 1;
     }
 
     /// Removes a user of this owner; or, where it is not to be deleted, makes it nobody's.
@@ -224,6 +243,7 @@ impl Catalogue {
         };
         if delete {
             self.users.by_name.remove(name);
+            self.extensions.users.remove(name);
             self.records.users.remove(name);
             self.user_index.rights.remove(name);
             self.user_index.version += 1;
@@ -235,8 +255,8 @@ impl Catalogue {
     }
 }
 
-fn rights_of(spec: &UserSpec) -> Arc<Rights> {
-    Arc::new(Rights::of(spec.permissions.clone()))
+fn rights_of(spec: &UserSpec, limits: &UserLimits) -> Arc<Rights> {
+    Arc::new(Rights::of(spec.permissions.clone()).with_topics(&spec.name, &limits.topic_permissions))
 }
 
 #[cfg(test)]

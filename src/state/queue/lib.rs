@@ -37,7 +37,7 @@
 //! | `dispatcher/single_active.rs` | single active consumer |
 //! | `window.rs` | [`Window`]: what may be under way to a consumer; [`InFlight`]: what is |
 //! | `message.rs`, `annotations.rs` | messages as bytes |
-//! | `routing.rs` | [`Exchange`]: from routing keys to queues |
+//! | `routing/` | [`Exchange`]: from routing keys to queues |
 //!
 //! Invariant: the same commands in the same order give the same state on every replica and in every version.
 
@@ -87,7 +87,7 @@ pub use outcome::{Outcome, decode_outcomes};
 pub use partition::partition_of;
 pub use publish::{Publish, Target};
 pub use results::{CommandResult, RESULT_WINDOW};
-pub use routing::{Exchange, Match};
+pub use routing::{Exchange, HeaderBinding, HeaderBindings, Match, MatchMode};
 pub use rules::QueueConfig;
 pub use runs::{Location, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};

@@ -1,0 +1,126 @@
+//! Virtual hosts, and their settings.
+
+use ferrymq_core::{QueueType, VirtualHostName};
+use serde::{Deserialize, Serialize};
+
+use crate::{Answer, Catalogue, apply::precondition, managed::is_managed};
+
+const MOST_HOSTS: usize = 1024;
+
+/// The settings of a virtual host. A lower limit removes nothing that is there.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostSettings {
+    /// The type of new queues that state none. Exclusive, transient and auto-delete queues stay classic.
+    pub default_queue_type: Option<QueueType>,
+    /// The most connections on all nodes together.
+    pub max_connections: Option<u32>,
+    /// The most queues, with logs and partitions.
+    pub max_queues: Option<u32>,
+}
+
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(crate) struct HostRecord {
+    pub(crate) settings: HostSettings,
+    /// The cluster's spec names it, and only that changes it.
+    pub(crate) managed: bool,
+}
+
+impl Catalogue {
+    /// Returns the settings of a virtual host.
+    pub fn host_settings(&self, host: &str) -> HostSettings {
+        self.extensions.hosts.get(host).map(|record| record.settings).unwrap_or_default()
+    }
+
+    /// Returns whether the cluster's spec names a virtual host.
+    pub fn is_managed_host(&self, host: &str) -> bool {
+        self.extensions.hosts.get(host).is_some_and(|record| record.managed)
+    }
+
+    /// Returns the denial where the virtual host has no room for those of these queues that are new.
+    pub(crate) fn over_queue_limit(&self, host: &str, queues: impl IntoIterator<Item: AsRef<str>>) -> Option<Answer> {
+        let most = self.host_settings(host).max_queues?;
+        let there = &self.records.virtual_hosts.get(host)?.queues;
+        let room = (most as usize).saturating_sub(there.len() - self.internal_queues_in(host));
+        let name = queues.into_iter().filter(|name| !there.contains_key(name.as_ref())).nth(room)?;
+        Some(precondition(format!(
+            "cannot declare queue '{}': queue limit in vhost '{host}' ({most}) is reached",
+            name.as_ref()
+        )))
+    }
+
+    /// Checks that these virtual hosts can be there.
+    pub(crate) fn check_hosts<'a>(&self, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+        let there = &self.records.virtual_hosts;
+        for (count, name) in (there.len()..).zip(names.filter(|name| !there.contains_key(*name))) {
+            if name.is_empty() || VirtualHostName::new(name).is_err() {
+                return Err("the name of a vhost must have 1 to 255 bytes, and no line break".into());
+            }
+            if count >= MOST_HOSTS {
+                return Err(format!("a cluster may have at most {MOST_HOSTS} vhosts"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the answer where a virtual host is as wanted already, or cannot be put.
+    pub(crate) fn unless_host_changes(&self, name: &str, settings: HostSettings) -> Option<Answer> {
+        if self.records.virtual_hosts.contains_key(name) && self.host_settings(name) == settings {
+            return Some(Answer::Done);
+        }
+        if self.is_managed_host(name) {
+            return Some(is_managed("vhost", name));
+        }
+        self.check_hosts(std::iter::once(name)).err().map(precondition)
+    }
+
+    pub(crate) fn put_host(&mut self, name: String, settings: HostSettings) -> Answer {
+        self.unless_host_changes(&name, settings).unwrap_or_else(|| {
+            self.add_virtual_host(&name);
+            self.extensions.hosts.insert(name, HostRecord { settings, managed: false });
+            Answer::Done
+        })
+    }
+
+    /// Returns the answer where a virtual host is gone already, or may not be deleted.
+    pub(crate) fn unless_host_goes(&self, name: &str) -> Option<Answer> {
+        if !self.records.virtual_hosts.contains_key(name) {
+            return Some(Answer::Gone { queues: Vec::new() });
+        }
+        if name == VirtualHostName::root().as_str() {
+            return Some(precondition(format!("vhost '{name}' cannot be deleted")));
+        }
+        if self.is_managed_host(name) {
+            return Some(is_managed("vhost", name));
+        }
+        let mut topics = self.records.topics.values().map(|record| &record.spec);
+        let owned = topics.find(|topic| topic.virtual_host == name && !topic.owner_uid.is_empty())?;
+        Some(precondition(format!("vhost '{name}' has the Topic {}; delete that first", owned.owner_name)))
+    }
+
+    pub(crate) fn delete_host(&mut self, host: &str) -> Answer {
+        if let Some(answer) = self.unless_host_goes(host) {
+            return answer;
+        }
+        let topics = self.records.topics.keys().chain(self.logs.topics.keys());
+        for (_, name) in topics.filter(|(of, _)| of == host).cloned().collect::<Vec<_>>() {
+            self.remove_topic(host, &name, "", false);
+            self.forget_topic_log(host, &name);
+        }
+        let content = self.records.virtual_hosts.get(host);
+        let (exchanges, queues) = content.map(|it| (it.exchanges.clone(), it.queues.clone())).unwrap_or_default();
+        exchanges.keys().for_each(|name| self.remove_exchange(host, name));
+        for name in queues.keys() {
+            self.remove_queue(host, name);
+        }
+        if let Some(policies) = self.extensions.policies.remove(host) {
+            self.named_bytes = self.named_bytes.saturating_sub(policies.bytes());
+            self.index_policies();
+        }
+        self.extensions.hosts.remove(host);
+        self.records.virtual_hosts.remove(host);
+        self.routes.remove(host);
+        self.partitions.remove_host(host);
+        self.revoke_permissions_on(host);
+        Answer::Gone { queues: queues.values().map(|queue| (queue.id, queue.shard)).collect() }
+    }
+}

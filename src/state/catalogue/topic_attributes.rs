@@ -1,0 +1,106 @@
+//! The attributes that a topic gives its queues. Each declaration replaces them, also one that has none.
+
+use std::collections::BTreeMap;
+
+use ferrymq_core::QueueAttributes;
+
+use crate::{
+    Answer, Catalogue, Command, MOST_PARTITIONS, TopicLogSpec, TopicSpec, apply::precondition,
+    attributes::check_attributes, partition_name,
+};
+
+/// Attributes by the name of the queue.
+pub type TopicAttributes = BTreeMap<String, QueueAttributes>;
+
+impl Command {
+    /// Returns the command of the lowest level that declares this topic.
+    pub fn declare_topic(topic: TopicSpec, log: Option<TopicLogSpec>, mut attributes: TopicAttributes) -> Self {
+        attributes.retain(|_, attributes| !attributes.is_empty());
+        match log {
+            _ if !attributes.is_empty() => Self::DeclareTopicWithAttributes { topic, log, attributes },
+            Some(log) => Self::DeclareTopicWithLog { topic, empty: Vec::new(), log },
+            None => Self::DeclareTopic { topic, empty: Vec::new() },
+        }
+    }
+}
+
+impl Catalogue {
+    /// Returns the attributes that a topic was last declared with. Queues without any are left out.
+    pub fn topic_attributes(&self, topic: &TopicSpec) -> &TopicAttributes {
+        static NONE: TopicAttributes = BTreeMap::new();
+        self.extensions.topics.get(&(topic.virtual_host.clone(), topic.name.clone())).unwrap_or(&NONE)
+    }
+
+    /// Declares a topic with its partitions and attributes: all of it, or nothing.
+    pub(crate) fn declare_whole_topic(
+        &mut self,
+        topic: TopicSpec,
+        empty: &[String],
+        log: Option<TopicLogSpec>,
+        attributes: TopicAttributes,
+    ) -> Answer {
+        if let Some(answer) = self.denies_topic(&topic, log, &attributes) {
+            return answer;
+        }
+        let (host, name, last_queue) = (topic.virtual_host.clone(), topic.name.clone(), self.records.next_queue);
+        let queues: Vec<String> = topic.queues.iter().map(|queue| queue.name.clone()).collect();
+        let answer = match log {
+            Some(log) => self.declare_topic_with_log(topic, empty, log),
+            None => self.declare_topic(topic, empty),
+        };
+        if matches!(answer, Answer::Denied(_)) {
+            return answer;
+        }
+        for queue in &queues {
+            let Some(id) = self.queue(&host, queue).map(|queue| queue.id) else { continue };
+            if id > last_queue {
+                self.record_arguments(&host, queue, QueueAttributes::default());
+            }
+            if !self.has_topic_attributes(id, attributes.get(queue)) {
+                self.change_queue_rules(id, |rules| {
+                    rules.of_topic = attributes.get(queue).cloned().unwrap_or_default();
+                    rules.ever_of_topic = rules.of_topic.clone().or(std::mem::take(&mut rules.ever_of_topic));
+                });
+                self.comparisons.forget_those_with(&host, queue);
+            }
+        }
+        if attributes.is_empty() {
+            self.extensions.topics.remove(&(host, name));
+        } else {
+            self.extensions.topics.insert((host, name), attributes);
+        }
+        answer
+    }
+
+    /// Returns whether a topic has given a queue just these attributes.
+    pub(crate) fn has_topic_attributes(&self, queue: u64, wanted: Option<&QueueAttributes>) -> bool {
+        let none = QueueAttributes::default();
+        self.extensions.queues.get(&queue).map_or(&none, |rules| &rules.of_topic) == wanted.unwrap_or(&none)
+    }
+
+    fn denies_topic(
+        &self,
+        topic: &TopicSpec,
+        log: Option<TopicLogSpec>,
+        attributes: &TopicAttributes,
+    ) -> Option<Answer> {
+        let (host, names) = (&topic.virtual_host, || topic.queues.iter().map(|queue| &queue.name));
+        for (queue, attributes) in attributes {
+            if !names().any(|name| name == queue) {
+                return Some(precondition(format!("'{queue}' has attributes, but is no queue of the topic")));
+            }
+            if let Err(why) = check_attributes(attributes) {
+                return Some(precondition(format!("queue '{queue}': {why}")));
+            }
+        }
+        if let Some(name) = names().find(|name| self.queue(host, name).is_some_and(|it| self.is_internal_queue(it.id)))
+        {
+            return Some(precondition(format!("queue '{name}' belongs to a delayed exchange")));
+        }
+        let partitions = 0..log.map_or(0, |log| log.partitions.min(MOST_PARTITIONS).get());
+        self.over_queue_limit(
+            host,
+            names().cloned().chain(partitions.map(|number| partition_name(&topic.name, number))),
+        )
+    }
+}
