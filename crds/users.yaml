@@ -60,6 +60,25 @@ spec:
                     - Delete
                     - Retain
                   type: string
+                limits:
+                  description: "How much it may have open. Default: no limit."
+                  nullable: true
+                  properties:
+                    maxChannels:
+                      description: The most channels of all its connections. Those that are open stay when it is lowered.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    maxConnections:
+                      description: The most connections, on all brokers together. Those that are open stay when it is lowered.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                  type: object
                 name:
                   description: "The name that it logs in with. Default: the name of this resource."
                   maxLength: 255
@@ -101,16 +120,16 @@ spec:
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                       read:
                         default: ""
                         description: What it may consume from, and bind queues to.
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                       virtualHost:
                         default: "/"
                         description: The virtual host.
@@ -125,13 +144,50 @@ spec:
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                     type: object
                   maxItems: 64
                   type: array
                   x-kubernetes-list-map-keys:
                     - virtualHost
+                  x-kubernetes-list-type: map
+                topicPermissions:
+                  description: "The routing keys that it may use, by topic exchange. They narrow `permissions`: an exchange that is not named here takes\nevery key."
+                  items:
+                    description: The routing keys that a user may use with one topic exchange.
+                    properties:
+                      exchange:
+                        description: The topic exchange.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: "^[^\\x00\\n\\r]*$"
+                        type: string
+                      read:
+                        default: ""
+                        description: The same for the keys that it may bind with.
+                        maxLength: 1024
+                        type: string
+                      virtualHost:
+                        default: "/"
+                        description: The virtual host.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: "^[^\\x00\\n\\r]*$"
+                        type: string
+                      write:
+                        default: ""
+                        description: "A regular expression for the keys that it may publish with; an empty one allows none. `{username}` and `{vhost}` stand\nfor those names."
+                        maxLength: 1024
+                        type: string
+                    required:
+                      - exchange
+                    type: object
+                  maxItems: 64
+                  type: array
+                  x-kubernetes-list-map-keys:
+                    - virtualHost
+                    - exchange
                   x-kubernetes-list-type: map
               required:
                 - cluster

@@ -93,7 +93,7 @@ cluster:
   #     - name: shop
   #       limits: {maxConnections: 500}
   #       policies:
-  #         - {name: retries, pattern: "^work-", deliveryLimit: 5, deadLetter: {exchange: failed}}
+  #         - {name: retries, pattern: "^work-", messageTtl: 1h, deadLetter: {exchange: failed}}
   virtualHosts: []
 
   # While it is true the operator changes nothing of this cluster.

@@ -1707,6 +1707,341 @@ spec:
                       maxItems: 16
                       type: array
                   type: object
+                virtualHosts:
+                  description: "Virtual hosts with their limits and policies. `/` exists without being named. Changes restart nothing. A virtual host\nthat is taken out loses the settings and policies that it had from here, and keeps its queues and messages."
+                  items:
+                    description: A virtual host.
+                    properties:
+                      defaultQueueType:
+                        description: "Which of RabbitMQ's defaults a queue has."
+                        enum:
+                          - classic
+                          - quorum
+                        nullable: true
+                        type: string
+                      limits:
+                        description: "How much it may have. Default: no limit."
+                        nullable: true
+                        properties:
+                          maxConnections:
+                            description: The most connections, on all brokers together. Those that are open stay when it is lowered.
+                            format: int32
+                            maximum: 2147483647.0
+                            minimum: 0.0
+                            nullable: true
+                            type: integer
+                          maxQueues:
+                            description: The most queues. Those that exist stay when it is lowered.
+                            format: int32
+                            maximum: 2147483647.0
+                            minimum: 0.0
+                            nullable: true
+                            type: integer
+                        type: object
+                      name:
+                        description: Its name.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: "^[^\\x00\\n\\r]*$"
+                        type: string
+                      operatorPolicies:
+                        description: "Limits for queues that no argument, `Topic` or policy can raise. They set only `messageTtl`, `expires`, `maxLength`,\n`maxLengthBytes`, `overflow` and `deliveryLimit`. At most one applies to each queue, beside its policy."
+                        items:
+                          description: A policy or an operator policy.
+                          properties:
+                            alternateExchange:
+                              description: "For exchanges: the exchange that gets the messages which match no binding."
+                              maxLength: 255
+                              nullable: true
+                              pattern: "^[^\\x00\\n\\r]*$"
+                              type: string
+                            applyTo:
+                              description: What a policy applies to.
+                              enum:
+                                - all
+                                - queues
+                                - classic_queues
+                                - quorum_queues
+                                - exchanges
+                              nullable: true
+                              type: string
+                            consumerTimeout:
+                              description: "How long a consumer may leave a delivery unacknowledged before it is cancelled and its messages are requeued,\nsuch as `30m`; from `1ms` to `3650d`."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            deadLetter:
+                              description: "Where messages go that are rejected, expire, overflow or pass the delivery limit. Default: they are dropped."
+                              nullable: true
+                              properties:
+                                exchange:
+                                  description: "An exchange of the same virtual host. The empty name is the default exchange, where `routingKey` names a queue."
+                                  maxLength: 255
+                                  pattern: "^[^\\x00\\n\\r]*$"
+                                  type: string
+                                routingKey:
+                                  description: "The routing key of dead letters. Default: the keys that they were published with."
+                                  maxLength: 255
+                                  nullable: true
+                                  pattern: "^[^\\x00\\n\\r]*$"
+                                  type: string
+                                strategy:
+                                  description: What becomes of a dead letter that no queue takes.
+                                  enum:
+                                    - at-most-once
+                                    - at-least-once
+                                  nullable: true
+                                  type: string
+                              required:
+                                - exchange
+                              type: object
+                            delay:
+                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            deliveryLimit:
+                              description: "How many deliveries of a message may fail; after one more it is dropped or dead-lettered. -1 is no limit."
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -1.0
+                              nullable: true
+                              type: integer
+                            expires:
+                              description: "After so long without a consumer, a get or a declaration by a client, the queue is deleted with its messages;\nfrom `1ms` to `3650d`. The queue of a `Topic` is then declared again, empty, and misses what is published until\nthen."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            maxLength:
+                              description: "The most messages that are ready. A change acts at once: with `drop-head`, a lower limit removes messages."
+                              format: int64
+                              minimum: 0.0
+                              nullable: true
+                              type: integer
+                            maxLengthBytes:
+                              description: "The most bytes of the bodies of messages that are ready, such as `512Mi`."
+                              maxLength: 32
+                              nullable: true
+                              pattern: "^[0-9]+(\\.[0-9]{1,9})?([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$"
+                              type: string
+                            maxPriority:
+                              description: "The highest priority of messages; a higher one counts as this."
+                              format: int32
+                              maximum: 255.0
+                              minimum: 0.0
+                              nullable: true
+                              type: integer
+                            messageTtl:
+                              description: "How long a message may wait before it is dropped or dead-lettered, such as `30s`, `7d` or `500ms`; at most\n`3650d`. A change counts for new messages; among the first attributes of a queue, also for those that wait."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            name:
+                              description: Its name.
+                              maxLength: 255
+                              minLength: 1
+                              pattern: "^[^\\x00\\n\\r]*$"
+                              type: string
+                            order:
+                              description: The order in which messages of one priority are delivered.
+                              enum:
+                                - fifo
+                                - lifo
+                              nullable: true
+                              type: string
+                            overflow:
+                              description: What a full queue does.
+                              enum:
+                                - drop-head
+                                - reject-publish
+                                - reject-publish-dlx
+                              nullable: true
+                              type: string
+                            pattern:
+                              description: "A regular expression for the names that it applies to. It matches anywhere in a name unless it says where, and may\nlook ahead, as `^(?!amq\\.)` does."
+                              maxLength: 1024
+                              type: string
+                            priority:
+                              description: "Of those that match, the one with the highest priority applies. Default: 0."
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              nullable: true
+                              type: integer
+                            singleActiveConsumer:
+                              description: "Only one consumer at a time gets messages; the next takes over when it goes."
+                              nullable: true
+                              type: boolean
+                          required:
+                            - name
+                            - pattern
+                          type: object
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                          - name
+                        x-kubernetes-list-type: map
+                      policies:
+                        description: Attributes for queues and exchanges by their names, whoever declares them. At most one policy applies to each.
+                        items:
+                          description: A policy or an operator policy.
+                          properties:
+                            alternateExchange:
+                              description: "For exchanges: the exchange that gets the messages which match no binding."
+                              maxLength: 255
+                              nullable: true
+                              pattern: "^[^\\x00\\n\\r]*$"
+                              type: string
+                            applyTo:
+                              description: What a policy applies to.
+                              enum:
+                                - all
+                                - queues
+                                - classic_queues
+                                - quorum_queues
+                                - exchanges
+                              nullable: true
+                              type: string
+                            consumerTimeout:
+                              description: "How long a consumer may leave a delivery unacknowledged before it is cancelled and its messages are requeued,\nsuch as `30m`; from `1ms` to `3650d`."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            deadLetter:
+                              description: "Where messages go that are rejected, expire, overflow or pass the delivery limit. Default: they are dropped."
+                              nullable: true
+                              properties:
+                                exchange:
+                                  description: "An exchange of the same virtual host. The empty name is the default exchange, where `routingKey` names a queue."
+                                  maxLength: 255
+                                  pattern: "^[^\\x00\\n\\r]*$"
+                                  type: string
+                                routingKey:
+                                  description: "The routing key of dead letters. Default: the keys that they were published with."
+                                  maxLength: 255
+                                  nullable: true
+                                  pattern: "^[^\\x00\\n\\r]*$"
+                                  type: string
+                                strategy:
+                                  description: What becomes of a dead letter that no queue takes.
+                                  enum:
+                                    - at-most-once
+                                    - at-least-once
+                                  nullable: true
+                                  type: string
+                              required:
+                                - exchange
+                              type: object
+                            delay:
+                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            deliveryLimit:
+                              description: "How many deliveries of a message may fail; after one more it is dropped or dead-lettered. -1 is no limit."
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -1.0
+                              nullable: true
+                              type: integer
+                            expires:
+                              description: "After so long without a consumer, a get or a declaration by a client, the queue is deleted with its messages;\nfrom `1ms` to `3650d`. The queue of a `Topic` is then declared again, empty, and misses what is published until\nthen."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            maxLength:
+                              description: "The most messages that are ready. A change acts at once: with `drop-head`, a lower limit removes messages."
+                              format: int64
+                              minimum: 0.0
+                              nullable: true
+                              type: integer
+                            maxLengthBytes:
+                              description: "The most bytes of the bodies of messages that are ready, such as `512Mi`."
+                              maxLength: 32
+                              nullable: true
+                              pattern: "^[0-9]+(\\.[0-9]{1,9})?([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$"
+                              type: string
+                            maxPriority:
+                              description: "The highest priority of messages; a higher one counts as this."
+                              format: int32
+                              maximum: 255.0
+                              minimum: 0.0
+                              nullable: true
+                              type: integer
+                            messageTtl:
+                              description: "How long a message may wait before it is dropped or dead-lettered, such as `30s`, `7d` or `500ms`; at most\n`3650d`. A change counts for new messages; among the first attributes of a queue, also for those that wait."
+                              maxLength: 40
+                              minLength: 2
+                              nullable: true
+                              pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                              type: string
+                            name:
+                              description: Its name.
+                              maxLength: 255
+                              minLength: 1
+                              pattern: "^[^\\x00\\n\\r]*$"
+                              type: string
+                            order:
+                              description: The order in which messages of one priority are delivered.
+                              enum:
+                                - fifo
+                                - lifo
+                              nullable: true
+                              type: string
+                            overflow:
+                              description: What a full queue does.
+                              enum:
+                                - drop-head
+                                - reject-publish
+                                - reject-publish-dlx
+                              nullable: true
+                              type: string
+                            pattern:
+                              description: "A regular expression for the names that it applies to. It matches anywhere in a name unless it says where, and may\nlook ahead, as `^(?!amq\\.)` does."
+                              maxLength: 1024
+                              type: string
+                            priority:
+                              description: "Of those that match, the one with the highest priority applies. Default: 0."
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              nullable: true
+                              type: integer
+                            singleActiveConsumer:
+                              description: "Only one consumer at a time gets messages; the next takes over when it goes."
+                              nullable: true
+                              type: boolean
+                          required:
+                            - name
+                            - pattern
+                          type: object
+                        maxItems: 64
+                        type: array
+                        x-kubernetes-list-map-keys:
+                          - name
+                        x-kubernetes-list-type: map
+                    required:
+                      - name
+                    type: object
+                  maxItems: 256
+                  type: array
+                  x-kubernetes-list-map-keys:
+                    - name
+                  x-kubernetes-list-type: map
               required:
                 - storage
               type: object
@@ -2209,10 +2544,89 @@ spec:
                     - message: "partitions cannot be lowered, because the messages of those that go would be lost; make a second Topic"
                       rule: "self >= oldSelf"
                 queues:
-                  description: Its queues.
+                  description: Its queues. All their attributes can be changed while they are used.
                   items:
                     description: A queue of a topic.
                     properties:
+                      consumerTimeout:
+                        description: "How long a consumer may leave a delivery unacknowledged before it is cancelled and its messages are requeued,\nsuch as `30m`; from `1ms` to `3650d`."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      deadLetter:
+                        description: "Where messages go that are rejected, expire, overflow or pass the delivery limit. Default: they are dropped."
+                        nullable: true
+                        properties:
+                          exchange:
+                            description: "An exchange of the same virtual host. The empty name is the default exchange, where `routingKey` names a queue."
+                            maxLength: 255
+                            pattern: "^[^\\x00\\n\\r]*$"
+                            type: string
+                          routingKey:
+                            description: "The routing key of dead letters. Default: the keys that they were published with."
+                            maxLength: 255
+                            nullable: true
+                            pattern: "^[^\\x00\\n\\r]*$"
+                            type: string
+                          strategy:
+                            description: What becomes of a dead letter that no queue takes.
+                            enum:
+                              - at-most-once
+                              - at-least-once
+                            nullable: true
+                            type: string
+                        required:
+                          - exchange
+                        type: object
+                      delay:
+                        description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      deliveryLimit:
+                        description: "How many deliveries of a message may fail; after one more it is dropped or dead-lettered. -1 is no limit."
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: -1.0
+                        nullable: true
+                        type: integer
+                      expires:
+                        description: "After so long without a consumer, a get or a declaration by a client, the queue is deleted with its messages;\nfrom `1ms` to `3650d`. The queue of a `Topic` is then declared again, empty, and misses what is published until\nthen."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      maxLength:
+                        description: "The most messages that are ready. A change acts at once: with `drop-head`, a lower limit removes messages."
+                        format: int64
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      maxLengthBytes:
+                        description: "The most bytes of the bodies of messages that are ready, such as `512Mi`."
+                        maxLength: 32
+                        nullable: true
+                        pattern: "^[0-9]+(\\.[0-9]{1,9})?([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$"
+                        type: string
+                      maxPriority:
+                        description: "The highest priority of messages; a higher one counts as this."
+                        format: int32
+                        maximum: 255.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      messageTtl:
+                        description: "How long a message may wait before it is dropped or dead-lettered, such as `30s`, `7d` or `500ms`; at most\n`3650d`. A change counts for new messages; among the first attributes of a queue, also for those that wait."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
                       name:
                         description: Its name.
                         maxLength: 255
@@ -2220,6 +2634,21 @@ spec:
                         x-kubernetes-validations:
                           - message: "a queue's name has 1 to 255 bytes, no line break, and does not begin with 'amq.', which is reserved"
                             rule: "self.size() > 0 && !self.startsWith('amq.') && !self.matches('[\\\\x00\\\\n\\\\r]')"
+                      order:
+                        description: The order in which messages of one priority are delivered.
+                        enum:
+                          - fifo
+                          - lifo
+                        nullable: true
+                        type: string
+                      overflow:
+                        description: What a full queue does.
+                        enum:
+                          - drop-head
+                          - reject-publish
+                          - reject-publish-dlx
+                        nullable: true
+                        type: string
                       routingKeys:
                         description: "The keys or patterns of the messages that it gets. Default: all messages of a topic or fanout exchange; of a direct\none those whose routing key is the queue's name."
                         items:
@@ -2227,6 +2656,10 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                      singleActiveConsumer:
+                        description: "Only one consumer at a time gets messages; the next takes over when it goes."
+                        nullable: true
+                        type: boolean
                     required:
                       - name
                     type: object
@@ -2272,7 +2705,7 @@ spec:
                       rule: "self == oldSelf"
                 virtualHost:
                   default: "/"
-                  description: Its virtual host.
+                  description: "Its virtual host: `/`, or one of `spec.virtualHosts` of its cluster."
                   maxLength: 255
                   type: string
                   x-kubernetes-validations:
@@ -2357,6 +2790,11 @@ spec:
                   items:
                     description: A queue of a topic, or a partition.
                     properties:
+                      attributes:
+                        additionalProperties:
+                          type: string
+                        description: "The attributes that are in force: the result of the spec, policies, and the defaults of its type."
+                        type: object
                       consumers:
                         description: "Its consumers; 0 while it has no `leader`."
                         format: int32
@@ -2373,6 +2811,14 @@ spec:
                       name:
                         description: Its name.
                         type: string
+                      operatorPolicy:
+                        description: The operator policy that applies to it.
+                        nullable: true
+                        type: string
+                      policy:
+                        description: The policy that applies to it.
+                        nullable: true
+                        type: string
                     required:
                       - consumers
                       - messages
@@ -2387,6 +2833,11 @@ spec:
                   items:
                     description: A queue of a topic, or a partition.
                     properties:
+                      attributes:
+                        additionalProperties:
+                          type: string
+                        description: "The attributes that are in force: the result of the spec, policies, and the defaults of its type."
+                        type: object
                       consumers:
                         description: "Its consumers; 0 while it has no `leader`."
                         format: int32
@@ -2402,6 +2853,14 @@ spec:
                         type: integer
                       name:
                         description: Its name.
+                        type: string
+                      operatorPolicy:
+                        description: The operator policy that applies to it.
+                        nullable: true
+                        type: string
+                      policy:
+                        description: The policy that applies to it.
+                        nullable: true
                         type: string
                     required:
                       - consumers
@@ -2489,6 +2948,25 @@ spec:
                     - Delete
                     - Retain
                   type: string
+                limits:
+                  description: "How much it may have open. Default: no limit."
+                  nullable: true
+                  properties:
+                    maxChannels:
+                      description: The most channels of all its connections. Those that are open stay when it is lowered.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    maxConnections:
+                      description: The most connections, on all brokers together. Those that are open stay when it is lowered.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                  type: object
                 name:
                   description: "The name that it logs in with. Default: the name of this resource."
                   maxLength: 255
@@ -2530,16 +3008,16 @@ spec:
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                       read:
                         default: ""
                         description: What it may consume from, and bind queues to.
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                       virtualHost:
                         default: "/"
                         description: The virtual host.
@@ -2554,13 +3032,50 @@ spec:
                         maxLength: 1024
                         type: string
                         x-kubernetes-validations:
-                          - message: "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
-                            rule: "'amq.topic'.matches(self) in [true, false]"
+                          - message: "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything"
+                            rule: "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]"
                     type: object
                   maxItems: 64
                   type: array
                   x-kubernetes-list-map-keys:
                     - virtualHost
+                  x-kubernetes-list-type: map
+                topicPermissions:
+                  description: "The routing keys that it may use, by topic exchange. They narrow `permissions`: an exchange that is not named here takes\nevery key."
+                  items:
+                    description: The routing keys that a user may use with one topic exchange.
+                    properties:
+                      exchange:
+                        description: The topic exchange.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: "^[^\\x00\\n\\r]*$"
+                        type: string
+                      read:
+                        default: ""
+                        description: The same for the keys that it may bind with.
+                        maxLength: 1024
+                        type: string
+                      virtualHost:
+                        default: "/"
+                        description: The virtual host.
+                        maxLength: 255
+                        minLength: 1
+                        pattern: "^[^\\x00\\n\\r]*$"
+                        type: string
+                      write:
+                        default: ""
+                        description: "A regular expression for the keys that it may publish with; an empty one allows none. `{username}` and `{vhost}` stand\nfor those names."
+                        maxLength: 1024
+                        type: string
+                    required:
+                      - exchange
+                    type: object
+                  maxItems: 64
+                  type: array
+                  x-kubernetes-list-map-keys:
+                    - virtualHost
+                    - exchange
                   x-kubernetes-list-type: map
               required:
                 - cluster

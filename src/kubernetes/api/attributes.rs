@@ -41,7 +41,7 @@ macro_rules! with_attributes {
             $($own)*
 
             /// How long a message may wait before it is dropped or dead-lettered, such as `30s`, `7d` or `500ms`; at most
-            /// `3650d`. A change counts for new messages.
+            /// `3650d`. A change counts for new messages; among the first attributes of a queue, also for those that wait.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[schemars(length(min = 2), regex(pattern = crate::attributes::TIME))]
             pub message_ttl: Option<crate::TimeSpan>,
@@ -67,7 +67,7 @@ macro_rules! with_attributes {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub overflow: Option<crate::OverflowSpec>,
 
-            /// The highest priority of messages; a higher one counts as this. A change counts for new messages.
+            /// The highest priority of messages; a higher one counts as this.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[schemars(range(min = 0, max = 255))]
             pub max_priority: Option<i32>,

@@ -132,7 +132,13 @@ fn fault(expression: &str, bytes: usize) -> Option<String> {
     if ignores_case_of_many(expression) {
         return Some(sentence::EXPRESSION_COSTLY.to_owned());
     }
-    let error = RegexBuilder::new(expression).size_limit(bytes).build().err()?;
+    let error_of = |text: &str| RegexBuilder::new(text).size_limit(bytes).build().err();
+    let mut error = error_of(expression)?;
+    if matches!(error, regex::Error::Syntax(_)) {
+        // Look-around is checked as a plain group. The brokers refuse what is wrong beyond that.
+        let openings = ["(?=", "(?!", "(?<=", "(?<!"];
+        error = error_of(&openings.iter().fold(expression.to_owned(), |text, opening| text.replace(opening, "(?:")))?;
+    }
     // The last line says what is wrong, those before show where.
     let why = error.to_string();
     Some(format!("{}: {}", sentence::EXPRESSION, why.lines().last().unwrap_or_default().trim()))
@@ -195,7 +201,7 @@ mod tests {
     fn what_is_wrong_is_said_with_line_and_field() {
         for (spec, told) in [
             ("{cluster: orders, permissions: [{read: 'a('}]}", "spec.permissions[0].read: "),
-            ("{cluster: orders, permissions: [{read: '^(?!x)'}]}", "look-around"),
+            ("{cluster: orders, permissions: [{read: '^(?!x'}]}", "unclosed group"),
             ("{cluster: orders, permissions: [{read: a}, {write: b}]}", sentence::PERMISSION_TWICE),
             ("{cluster: orders, passwordSecret: {name: ''}}", sentence::PASSWORD_SECRET),
             // Who may make a `User`, and read no Secret, would be told whether the name that he gives it is in one.
@@ -218,7 +224,7 @@ mod tests {
         for slow in [slow.as_str(), "a(?si:\\pL)", "(?x)( ?i)[a-z]"].into_iter().chain(many) {
             assert_eq!(fault(slow, MOST_BYTES).as_deref(), Some(sentence::EXPRESSION_COSTLY), "{slow}");
         }
-        for well in ["(?i)^orders\\.", "^[Oo]rders(?:-[a-z]+)?$", "^(?P<id>[0-9]+)$"] {
+        for well in ["(?i)^orders\\.", "^[Oo]rders(?:-[a-z]+)?$", "^(?P<id>[0-9]+)$", "^(?!amq\\.)"] {
             assert_eq!(fault(well, MOST_BYTES), None, "{well}");
         }
     }

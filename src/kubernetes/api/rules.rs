@@ -290,7 +290,7 @@ fn a_topic_that_cannot_be_is_refused_with_a_sentence() {
 fn a_user_that_cannot_be_is_refused_with_a_sentence() {
     assert_eq!(user("{cluster: orders}"), Vec::<String>::new());
     let all = "{cluster: orders, name: \"büro 1\", passwordSecret: {name: s, passwordKey: pass}, deletionPolicy: Retain, \
-               permissions: [{configure: '', write: '^orders\\.', read: .*}, {virtualHost: shop}]}";
+               permissions: [{configure: '', write: '^orders\\.', read: .*}, {virtualHost: shop, read: '^(?!a)'}]}";
     assert_eq!(user(all), Vec::<String>::new());
     for (spec, sentence) in [
         ("{cluster: ''}", sentence::USER_CLUSTER),

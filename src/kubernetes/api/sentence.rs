@@ -173,7 +173,7 @@ pub(crate) const PASSWORD_SECRET: &str = "passwordSecret.name is the name of a S
 
 pub(crate) const SECRET_KEY: &str = "a key of a Secret must not be empty; leave it out for the usual one";
 
-pub(crate) const EXPRESSION: &str = "a permission is a regular expression of at most 1024 characters (RE2: no look-around, no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything";
+pub(crate) const EXPRESSION: &str = "a permission is a regular expression of at most 1024 characters (RE2 with look-around; no back-references), such as ^orders\\.; an empty one allows nothing, and .* everything";
 
 pub(crate) const EXPRESSION_COSTLY: &str = "an expression that ignores case must have no classes with many characters, such as \\w or \\p{L}, as reading it takes too long; write those that are meant, such as [a-z0-9_], or [Oo]rders instead of (?i)";
 
@@ -255,3 +255,5 @@ pub(crate) const TOPIC_PERMISSION_EXCHANGE: &str =
 
 pub(crate) const TOPIC_PERMISSION_TWICE: &str =
     "two topic permissions are for the same exchange; write one, with both expressions joined by |";
+
+pub(crate) const POLICY_FOR_QUORUM: &str = "a policy with deliveryLimit or deadLetter.strategy passes over classic queues with all that it sets, as in RabbitMQ; say applyTo: quorum_queues, or set these two in a Topic";

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{TopicPermissionSpec, UserLimits, UserStatus, sentence};
 
+/// The API server cannot compile look-around, so it leaves such expressions to the operator.
+const IS_EXPRESSION: &str = "self.matches('[(][?]<?[=!]') || 'amq.topic'.matches(self) in [true, false]";
+
 /// What a user should be.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -116,19 +119,19 @@ pub struct PermissionSpec {
     /// What it may make and delete.
     #[serde(default)]
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = Rule::new("'amq.topic'.matches(self) in [true, false]").message(sentence::EXPRESSION))]
+    #[x_kube(validation = Rule::new(IS_EXPRESSION).message(sentence::EXPRESSION))]
     pub configure: String,
 
     /// What it may publish to, and bind.
     #[serde(default)]
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = Rule::new("'amq.topic'.matches(self) in [true, false]").message(sentence::EXPRESSION))]
+    #[x_kube(validation = Rule::new(IS_EXPRESSION).message(sentence::EXPRESSION))]
     pub write: String,
 
     /// What it may consume from, and bind queues to.
     #[serde(default)]
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = Rule::new("'amq.topic'.matches(self) in [true, false]").message(sentence::EXPRESSION))]
+    #[x_kube(validation = Rule::new(IS_EXPRESSION).message(sentence::EXPRESSION))]
     pub read: String,
 }
 

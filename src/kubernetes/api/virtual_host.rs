@@ -78,7 +78,8 @@ with_attributes! {
         #[schemars(length(max = 1024))]
         pub pattern: String,
 
-        /// What it applies to. Default: `all` for a policy, `queues` for an operator policy.
+        /// What it applies to. Default: `all` for a policy, `queues` for an operator policy. With `deliveryLimit` or
+        /// `deadLetter.strategy` it must be `quorum_queues`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub apply_to: Option<ApplyToSpec>,
 
@@ -179,6 +180,9 @@ fn check_policy(spec: &PolicySpec, operator: bool, fields: &mut Fields<'_>) -> P
         ApplyTo::Queues | ApplyTo::ClassicQueues | ApplyTo::QuorumQueues => !attributes.is_empty(),
     };
     fields.require("name", acts, sentence::POLICY_EMPTY);
+    // The spec must say it, or classic queues would lack the policy's dead-letter exchange and nobody would know.
+    let needs_quorum = attributes.delivery_limit.is_some() || attributes.dead_letter_strategy.is_some();
+    fields.require("applyTo", !needs_quorum || apply_to == ApplyTo::QuorumQueues, sentence::POLICY_FOR_QUORUM);
     Policy {
         name: spec.name.clone(),
         operator,

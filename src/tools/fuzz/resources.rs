@@ -163,12 +163,16 @@ pub(crate) fn calls() -> Vec<Vec<u8>> {
     [serde_json::to_vec(&formation), serde_json::to_vec(&topic)].map(|call| call.expect("its keys are texts")).into()
 }
 
-/// A name, and the expression of a permission. The broker takes exactly those that the operator does, and matching ends.
+/// A name, and the expression of a permission. The broker takes exactly those that the operator does, or fewer of those with
+/// look-around, and matching ends.
 pub(crate) fn permission(input: &[u8]) {
     let texts = parts(input);
     let [name, expression, ..] = texts[..] else { return };
     let (name, expression) = (String::from_utf8_lossy(name), String::from_utf8_lossy(expression));
     let is_taken = ferrymq_broker::fuzz::permission(&expression, &name).is_some();
+    if !is_taken && ["(?=", "(?!", "(?<=", "(?<!"].iter().any(|opening| expression.contains(opening)) {
+        return;
+    }
     let user = json!({
         "apiVersion": "ferrymq.io/v1alpha1",
         "kind": "User",

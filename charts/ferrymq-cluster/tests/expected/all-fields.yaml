@@ -104,6 +104,22 @@ spec:
       timeZone: Europe/Berlin
   config:
     memoryHighWater: "2Gi"
+  virtualHosts:
+    - defaultQueueType: quorum
+      limits:
+        maxConnections: 500
+        maxQueues: 2000
+      name: accounts
+      operatorPolicies:
+      - maxLength: 10000000
+        name: cap
+        pattern: .*
+      policies:
+      - alternateExchange: unrouted
+        applyTo: exchanges
+        name: unrouted
+        pattern: ^(?!amq\.)
+        priority: 1
   paused: true
 
 ---
@@ -132,7 +148,22 @@ spec:
   - name: payments
     routingKeys:
     - paid.*
-  - name: refunds
+  - consumerTimeout: 5m
+    deadLetter:
+      exchange: ""
+      routingKey: payments
+      strategy: at-least-once
+    delay: 500ms
+    deliveryLimit: 5
+    expires: 30d
+    maxLength: 1000000
+    maxLengthBytes: 1Gi
+    maxPriority: 9
+    messageTtl: 1h
+    name: refunds
+    order: lifo
+    overflow: reject-publish
+    singleActiveConsumer: true
   retention:
     age: 7d
     bytes: 10Gi
@@ -154,6 +185,9 @@ metadata:
 spec:
   cluster: "ledger"
   deletionPolicy: Retain
+  limits:
+    maxChannels: 200
+    maxConnections: 20
   name: ledger.billing
   passwordSecret:
     name: billing-password
@@ -164,3 +198,8 @@ spec:
     virtualHost: accounts
     write: ^ledger\.booking$
   - read: .*
+  topicPermissions:
+  - exchange: ledger.booking
+    read: .*
+    virtualHost: accounts
+    write: ^{username}

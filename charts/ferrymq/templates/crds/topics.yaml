@@ -124,10 +124,89 @@ spec:
                     - message: "partitions cannot be lowered, because the messages of those that go would be lost; make a second Topic"
                       rule: "self >= oldSelf"
                 queues:
-                  description: Its queues.
+                  description: Its queues. All their attributes can be changed while they are used.
                   items:
                     description: A queue of a topic.
                     properties:
+                      consumerTimeout:
+                        description: "How long a consumer may leave a delivery unacknowledged before it is cancelled and its messages are requeued,\nsuch as `30m`; from `1ms` to `3650d`."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      deadLetter:
+                        description: "Where messages go that are rejected, expire, overflow or pass the delivery limit. Default: they are dropped."
+                        nullable: true
+                        properties:
+                          exchange:
+                            description: "An exchange of the same virtual host. The empty name is the default exchange, where `routingKey` names a queue."
+                            maxLength: 255
+                            pattern: "^[^\\x00\\n\\r]*$"
+                            type: string
+                          routingKey:
+                            description: "The routing key of dead letters. Default: the keys that they were published with."
+                            maxLength: 255
+                            nullable: true
+                            pattern: "^[^\\x00\\n\\r]*$"
+                            type: string
+                          strategy:
+                            description: What becomes of a dead letter that no queue takes.
+                            enum:
+                              - at-most-once
+                              - at-least-once
+                            nullable: true
+                            type: string
+                        required:
+                          - exchange
+                        type: object
+                      delay:
+                        description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      deliveryLimit:
+                        description: "How many deliveries of a message may fail; after one more it is dropped or dead-lettered. -1 is no limit."
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: -1.0
+                        nullable: true
+                        type: integer
+                      expires:
+                        description: "After so long without a consumer, a get or a declaration by a client, the queue is deleted with its messages;\nfrom `1ms` to `3650d`. The queue of a `Topic` is then declared again, empty, and misses what is published until\nthen."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
+                      maxLength:
+                        description: "The most messages that are ready. A change acts at once: with `drop-head`, a lower limit removes messages."
+                        format: int64
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      maxLengthBytes:
+                        description: "The most bytes of the bodies of messages that are ready, such as `512Mi`."
+                        maxLength: 32
+                        nullable: true
+                        pattern: "^[0-9]+(\\.[0-9]{1,9})?([KMGTPE]i|[kMGTPE]|[eE][0-9]{1,2})?$"
+                        type: string
+                      maxPriority:
+                        description: "The highest priority of messages; a higher one counts as this."
+                        format: int32
+                        maximum: 255.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
+                      messageTtl:
+                        description: "How long a message may wait before it is dropped or dead-lettered, such as `30s`, `7d` or `500ms`; at most\n`3650d`. A change counts for new messages; among the first attributes of a queue, also for those that wait."
+                        maxLength: 40
+                        minLength: 2
+                        nullable: true
+                        pattern: "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?([0-9]{1,12}ms)?$"
+                        type: string
                       name:
                         description: Its name.
                         maxLength: 255
@@ -135,6 +214,21 @@ spec:
                         x-kubernetes-validations:
                           - message: "a queue's name has 1 to 255 bytes, no line break, and does not begin with 'amq.', which is reserved"
                             rule: "self.size() > 0 && !self.startsWith('amq.') && !self.matches('[\\\\x00\\\\n\\\\r]')"
+                      order:
+                        description: The order in which messages of one priority are delivered.
+                        enum:
+                          - fifo
+                          - lifo
+                        nullable: true
+                        type: string
+                      overflow:
+                        description: What a full queue does.
+                        enum:
+                          - drop-head
+                          - reject-publish
+                          - reject-publish-dlx
+                        nullable: true
+                        type: string
                       routingKeys:
                         description: "The keys or patterns of the messages that it gets. Default: all messages of a topic or fanout exchange; of a direct\none those whose routing key is the queue's name."
                         items:
@@ -142,6 +236,10 @@ spec:
                           type: string
                         maxItems: 64
                         type: array
+                      singleActiveConsumer:
+                        description: "Only one consumer at a time gets messages; the next takes over when it goes."
+                        nullable: true
+                        type: boolean
                     required:
                       - name
                     type: object
@@ -187,7 +285,7 @@ spec:
                       rule: "self == oldSelf"
                 virtualHost:
                   default: "/"
-                  description: Its virtual host.
+                  description: "Its virtual host: `/`, or one of `spec.virtualHosts` of its cluster."
                   maxLength: 255
                   type: string
                   x-kubernetes-validations:
@@ -272,6 +370,11 @@ spec:
                   items:
                     description: A queue of a topic, or a partition.
                     properties:
+                      attributes:
+                        additionalProperties:
+                          type: string
+                        description: "The attributes that are in force: the result of the spec, policies, and the defaults of its type."
+                        type: object
                       consumers:
                         description: "Its consumers; 0 while it has no `leader`."
                         format: int32
@@ -288,6 +391,14 @@ spec:
                       name:
                         description: Its name.
                         type: string
+                      operatorPolicy:
+                        description: The operator policy that applies to it.
+                        nullable: true
+                        type: string
+                      policy:
+                        description: The policy that applies to it.
+                        nullable: true
+                        type: string
                     required:
                       - consumers
                       - messages
@@ -302,6 +413,11 @@ spec:
                   items:
                     description: A queue of a topic, or a partition.
                     properties:
+                      attributes:
+                        additionalProperties:
+                          type: string
+                        description: "The attributes that are in force: the result of the spec, policies, and the defaults of its type."
+                        type: object
                       consumers:
                         description: "Its consumers; 0 while it has no `leader`."
                         format: int32
@@ -317,6 +433,14 @@ spec:
                         type: integer
                       name:
                         description: Its name.
+                        type: string
+                      operatorPolicy:
+                        description: The operator policy that applies to it.
+                        nullable: true
+                        type: string
+                      policy:
+                        description: The policy that applies to it.
+                        nullable: true
                         type: string
                     required:
                       - consumers

@@ -98,6 +98,7 @@ fn a_wrong_virtual_host_is_refused_with_its_field() {
         ("{name: a, limits: {maxQueues: -1}}", "[0].limits.maxQueues"),
         ("{name: a, policies: [{name: p, pattern: a, expires: 0s}]}", "[0].policies[0].expires"),
         ("{name: a, policies: [{name: p, pattern: a, applyTo: exchanges, maxLength: 1}]}", "[0].policies[0].name"),
+        ("{name: a, policies: [{name: p, pattern: a, deliveryLimit: 1}]}", "[0].policies[0].applyTo"),
         ("{name: a, operatorPolicies: [{name: p, pattern: a, order: lifo}]}", "[0].operatorPolicies[0].order"),
     ] {
         let refused = request("MessageQueue", &format!("virtualHosts: [{hosts}]"));

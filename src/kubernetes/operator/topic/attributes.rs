@@ -67,7 +67,7 @@ fn differences(queue: &str, asked: &Attributes, effective: &Effective) -> Option
         (Some(policy), Some(operator)) => format!("policy {policy} and operator policy {operator}"),
         (Some(policy), None) => format!("policy {policy}"),
         (None, Some(operator)) => format!("operator policy {operator}"),
-        (None, None) => "the type and the arguments that it was declared with".to_owned(),
+        (None, None) => "status.queues".to_owned(),
     };
     Some(format!("queue {queue} has {}: see {source}", differ.join(", ")))
 }
