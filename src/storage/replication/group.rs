@@ -33,7 +33,7 @@ pub use self::{
 use self::{unanswered::Unanswered, upkeep::Upkeep, view::leadership_of};
 use crate::{
     blocking::blocking,
-    clock::Clock,
+    clock::{Clock, LatestTime},
     codec,
     damage::Failure,
     incoming::Incoming,
@@ -133,6 +133,7 @@ pub struct Group<M: Machine> {
     purged_to: AtomicU64,
     /// What commands are stamped by.
     clock: Mutex<Clock>,
+    latest: LatestTime,
     /// How long a new voter is waited for that is away.
     away: Duration,
     /// The voters that this leader is about to write into its log, for as long as that change is under way.
@@ -243,6 +244,7 @@ impl<M: Machine> Group<M> {
             upkeep,
             purged_to,
             clock: Mutex::default(),
+            latest: LatestTime::default(),
             away: timing.away,
             coming: Mutex::default(),
             alone_or_handing_over: tokio::sync::Mutex::default(),
@@ -363,8 +365,13 @@ impl<M: Machine> Group<M> {
     /// The time that commands are stamped with now, in milliseconds since 1970.
     #[must_use]
     pub fn time(&self) -> u64 {
-        let clock = *self.clock.lock().unwrap_or_else(PoisonError::into_inner);
-        clock.time()
+        self.advance_time(0)
+    }
+
+    /// Stamps no later command before this time, as far as [`LatestTime`] believes it. Returns [`Group::time`].
+    pub fn advance_time(&self, time: u64) -> u64 {
+        let now = self.clock.lock().unwrap_or_else(PoisonError::into_inner).time();
+        self.latest.observe(time, now).max(self.latest.observe(now, now))
     }
 
     /// The most bytes of a command: its entry must fit into a segment of the journal.

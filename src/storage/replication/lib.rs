@@ -78,7 +78,7 @@ mod types;
 mod verify;
 
 pub use archived::{Base, Committed, LogEntry};
-pub use clock::Clock;
+pub use clock::{Clock, LatestTime};
 pub use damage::Damage;
 pub use disk_reader::DiskReader;
 pub use group::{Group, GroupView, Leadership, Pending, ProposeError, ReconfigureError, Timing};

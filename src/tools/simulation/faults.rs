@@ -147,6 +147,7 @@ impl Fault {
             Flaw::UnroutableByOwnCopy => &[SlowDisk, Delay, CutOff],
             Flaw::RemovedKeepsVote => &[KillOne],
             Flaw::BackupOfOldCuts => &[SlowDisk],
+            Flaw::ForgetDecision | Flaw::ForgetResult | Flaw::RouteTwice => &[KillOne, KillLeader, KillAll, CutOff],
         }
     }
 

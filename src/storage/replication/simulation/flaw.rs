@@ -78,6 +78,12 @@ flaws! {
     RemovedKeepsVote: "removed-keeps-vote",
     /// What a leader has made for one backup is given for the next one as well.
     BackupOfOldCuts: "backup-of-old-cuts",
+    /// The home of a transaction forgets its decision before the other shards have finished.
+    ForgetDecision: "forget-decision",
+    /// A request that is sent again is answered without the refusals that it met the first time.
+    ForgetResult: "forget-result",
+    /// Messages that a shard forwards are routed and sent again without the guard that lets their target take them once.
+    RouteTwice: "route-twice",
 }
 
 thread_local! {
