@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use ferrymq_core::HeaderReader;
 use ferrymq_journal::{Disk, Options};
 use ferrymq_replication::Timing;
 
@@ -46,4 +47,6 @@ pub struct Settings {
     pub archiving: Option<Archiving>,
     /// The archive that its cluster is made of, where it is to be.
     pub restore_from: Option<ArchiveOpener>,
+    /// Reads the headers of messages, for headers exchanges.
+    pub header_reader: HeaderReader,
 }

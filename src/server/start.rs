@@ -187,6 +187,7 @@ async fn open_and_listen(
         memory_high_water,
         archiving,
         restore_from,
+        header_reader: ferrymq_amqp::read_headers,
         timing: ferrymq_broker::Timing::default(),
         scrubbing: ferrymq_broker::Scrubbing::default(),
     };

@@ -11,17 +11,20 @@
 //! | `telling.rs` | [`Telling`]: the order in which leaders hear of them |
 //! | `auto_delete.rs` | a client consumes an auto-delete queue, or declares it again |
 //! | `backpressure.rs` | publishers wait while an outbox is full, or a node is short of memory or disk |
+//! | `configuring.rs` | a queue's attributes go into its shard ahead of its messages |
 //! | `consuming.rs` | consumers attach, get deliveries and credit, settle, and detach |
 //! | `deletion.rs` | the one way in which a queue is deleted |
 //! | `get.rs` | a client takes a single message from a queue |
 //! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
 //! | `purging.rs` | a client purges a queue |
 //! | `requests.rs` | calls to a shard's leader, which are repeated when the leader changes |
+//! | `results.rs` | the results of commands, and nacks for publishes that a full queue has refused |
 //! | `resync.rs` | after a change of leader or a broken link, this node reports its consumers and sends its requests again |
 
 mod apart;
 mod auto_delete;
 mod backpressure;
+mod configuring;
 mod consumers;
 mod consuming;
 mod deletion;
@@ -31,6 +34,7 @@ mod outbox;
 mod publishing;
 mod purging;
 mod requests;
+mod results;
 mod resync;
 mod shard_client;
 mod telling;

@@ -13,7 +13,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Backlog, Consumers, Outbox, Submit, Telling, Waiter, complete, consuming::AllPutOff, done, missed};
+use super::{
+    Backlog, Consumers, Outbox, Submit, Telling, Waiter, complete, configuring::SentRevisions, consuming::AllPutOff,
+    done, missed,
+};
 use crate::{
     counters::Counters,
     link::{Peers, Tell},
@@ -34,6 +37,7 @@ pub(crate) struct ShardClient {
     outboxes: RwLock<HashMap<u32, Arc<Outbox>>>,
     backlog: Arc<Backlog>,
     consumers: Consumers,
+    pub(super) sent_revisions: SentRevisions,
     pub(crate) all_put_off: AllPutOff,
     pub(crate) telling: Telling,
     /// Why publishers wait, where they do.
@@ -49,6 +53,7 @@ impl ShardClient {
             outboxes: RwLock::default(),
             backlog: Backlog::new(local.settings.journal.segment_bytes),
             consumers: Consumers::new(Memory::new(local.settings.memory_high_water / FOR_WINDOWS)),
+            sent_revisions: SentRevisions::default(),
             all_put_off: AllPutOff::default(),
             telling: Telling::default(),
             blocked: watch::channel(None).0,
@@ -91,13 +96,14 @@ impl ShardClient {
     pub(crate) fn on_outcomes(self: &Arc<Self>, shard: u32, run: u64, outcomes: Vec<(u64, Outcome)>) {
         let outbox = self.outbox(shard);
         for (sequence, outcome) in outcomes {
-            let gone = match outcome {
-                Outcome::Applied => Vec::new(),
+            let (gone, results) = match outcome {
+                Outcome::Applied => (Vec::new(), Vec::new()),
                 #[cfg(feature = "simulation")]
                 Outcome::Missed { .. } if ferrymq_replication::simulation::Flaw::ConfirmIntoDeleted.is_set() => {
-                    Vec::new()
+                    (Vec::new(), Vec::new())
                 }
-                Outcome::Missed { queues } | Outcome::Answered { missed: queues, .. } => queues,
+                Outcome::Missed { queues } => (queues, Vec::new()),
+                Outcome::Answered { missed, results } => (missed, results),
                 Outcome::OutOfOrder { expected } => {
                     outbox.wanted(self.as_ref(), expected);
                     continue;
@@ -108,14 +114,18 @@ impl ShardClient {
                 }
             };
             let Some((commands, waiters)) = outbox.took_effect(self.as_ref(), run, sequence) else { continue };
+            let waiters = self.pass_results(waiters, results, &gone);
             let (late, done) = if gone.is_empty() { (Vec::new(), waiters) } else { missed(waiters, commands, &gone) };
             complete(done, Confirmation::Stored, self.consumers());
             self.publish_anew(late);
         }
     }
 
-    /// Makes queues in their shard, and waits until they are there.
+    /// Makes queues in their shard with their attributes, and waits until they are there.
     pub(crate) async fn create_in_shard(&self, shard: u32, queues: &[QueueId]) -> Result<(), Refusal> {
+        for queue in queues {
+            self.configure_first(*queue, shard);
+        }
         self.put_and_wait(shard, |commands| queues.iter().for_each(|queue| commands.create(*queue))).await
     }
 

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_core::{Confirmation, Event, EventSender, Message, Tag, VirtualHostName};
-use ferrymq_queue::{OpenedEntry, QueueId, Unsettled, decode_message};
+use ferrymq_queue::{CommandResult, OpenedEntry, QueueId, Unsettled, decode_message};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::Consumers;
@@ -61,6 +61,8 @@ pub(crate) enum Waiter {
     Settled { queue: QueueId, messages: Vec<Unsettled> },
     /// Whoever waits for it.
     Done(oneshot::Sender<()>),
+    /// Whoever waits for the results of the request.
+    Results(oneshot::Sender<Arc<[CommandResult]>>),
 }
 
 /// Who waits for one request.
@@ -81,7 +83,7 @@ impl Waiters {
             },
             Waiter::PublishedToOneOf { several, is_first: true, .. } => size_of::<Waiter>() + several.bytes(),
             Waiter::PublishedToOneOf { is_first: false, .. } => size_of::<Waiter>(),
-            Waiter::Settled { .. } | Waiter::Done(_) => 0,
+            Waiter::Settled { .. } | Waiter::Done(_) | Waiter::Results(_) => 0,
         };
         self.list.push(waiter);
         self.bytes += bytes;
@@ -217,6 +219,13 @@ pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &
             }
             Waiter::Settled { queue, messages } => {
                 consumers.release(queue, &messages);
+                continue;
+            }
+            // Where the request has any results, it has got them already.
+            Waiter::Results(tell) => {
+                if outcome == Confirmation::Stored {
+                    let _ = tell.send(Arc::from([]));
+                }
                 continue;
             }
             Waiter::Done(tell) => {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -32,6 +32,8 @@ pub(crate) struct CatalogueClient {
     pub(super) peers: Arc<Peers>,
     pub(crate) replica: OnceLock<OpenCatalogue>,
     pub(super) admission: Admission,
+    /// Shared with the replica's machine.
+    pub(super) has_queue_rules: OnceLock<Arc<AtomicBool>>,
 }
 
 /// The catalogue's replica, once this node is in a cluster.
@@ -55,6 +57,7 @@ impl CatalogueClient {
             peers: peers.clone(),
             replica: OnceLock::new(),
             admission: Admission::new(),
+            has_queue_rules: OnceLock::new(),
         })
     }
 

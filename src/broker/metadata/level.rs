@@ -24,6 +24,8 @@
 //! A broker that meets what it does not know all the same, as it was started with an earlier version, stops there:
 //! docs/decisions/0023-levels.md.
 
+use std::sync::atomic::Ordering;
+
 use ferrymq_catalogue::{
     Catalogue, Command, LEVEL_OF_MAJORITIES, LEVEL_OF_POOLS, LEVEL_OF_QUEUE_RULES, LEVEL_OF_REMOVAL,
     LEVEL_OF_RESTORING_AGAIN, LEVEL_OF_SKIPPING, LEVEL_OF_SPREADING, OUTGROWN,
@@ -79,6 +81,26 @@ impl CatalogueClient {
         let of_cluster = self.read(|catalogue| catalogue.level).unwrap_or(0).max(FIRST_LEVEL);
         let others = self.peers.links.peers().into_iter().filter_map(|(_, peer)| peer.level());
         others.fold(of_cluster.min(self.local.settings.level), u32::min)
+    }
+
+    /// Whether the cluster has the level of queue rules. Only the first call locks the catalogue.
+    pub(crate) fn has_queue_rules(&self) -> bool {
+        self.replica.get().is_some_and(|open| {
+            self.has_queue_rules.get_or_init(|| open.group.machine().has_queue_rules.clone()).load(Ordering::Acquire)
+        })
+    }
+
+    /// Raises the cluster to the level of queue rules, unless it has that. It is refused while a broker is too old or away.
+    pub(crate) async fn require_queue_rules(&self) -> Result<(), Refusal> {
+        if self.has_queue_rules() {
+            return Ok(());
+        }
+        // In boxes: each caller would have room for them, and few get here.
+        Box::pin(self.catch_up()).await?;
+        if !self.has_queue_rules() {
+            Box::pin(self.propose_for_client(Command::RaiseToQueueRules)).await?;
+        }
+        Ok(())
     }
 
     /// Refuses a command that another broker may not know.

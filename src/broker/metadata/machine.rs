@@ -1,9 +1,15 @@
 //! Connects the catalogue's state machine to its Raft group, and notifies those who watch it.
 
-use std::ops::{Deref, DerefMut};
+use std::{
+    ops::{Deref, DerefMut},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::Bytes;
-use ferrymq_catalogue::{Answer, Catalogue, Command, StateMachine};
+use ferrymq_catalogue::{Answer, Catalogue, Command, LEVEL_OF_QUEUE_RULES, StateMachine};
 use ferrymq_replication::{Applied, Machine, State, StateReader};
 use tokio::sync::watch;
 
@@ -14,12 +20,22 @@ pub(crate) struct CatalogueMachine {
     applied: watch::Sender<u64>,
     /// Changes whenever a user does.
     users: watch::Sender<u64>,
+    /// Whether the cluster has the level of queue rules. Publishers read it without a lock.
+    pub(super) has_queue_rules: Arc<AtomicBool>,
 }
 
 impl CatalogueMachine {
     pub(crate) fn new() -> (Self, watch::Receiver<u64>) {
         let (applied, watch) = watch::channel(0);
-        (Self { state: StateMachine::default(), applied, users: watch::channel(0).0 }, watch)
+        (
+            Self {
+                state: StateMachine::default(),
+                applied,
+                users: watch::channel(0).0,
+                has_queue_rules: Arc::default(),
+            },
+            watch,
+        )
     }
 
     /// Returns a watch that changes whenever a user does.
@@ -46,6 +62,10 @@ impl CatalogueMachine {
         postcard::from_bytes(answer)
     }
 
+    fn note_level(&self) {
+        self.has_queue_rules.store(self.catalogue.level >= LEVEL_OF_QUEUE_RULES, Ordering::Release);
+    }
+
     fn notify_of_users(&self) {
         let version = self.catalogue.users_version();
         self.users.send_if_modified(|known| std::mem::replace(known, version) != version);
@@ -69,6 +89,7 @@ impl DerefMut for CatalogueMachine {
 impl Machine for CatalogueMachine {
     fn apply(&mut self, at: Applied, command: Bytes, _freed: &mut Vec<u64>) -> Bytes {
         let answer = self.state.apply(at.index, &command);
+        self.note_level();
         if !self.state.is_outgrown() {
             self.applied.send_replace(at.index);
         }
@@ -87,6 +108,7 @@ impl Machine for CatalogueMachine {
 
     fn restore(&mut self, from: &mut StateReader) -> Result<(), String> {
         self.state.take(&from.whole()?)?;
+        self.note_level();
         self.applied.send_modify(|_| ());
         self.notify_of_users();
         Ok(())

@@ -59,6 +59,7 @@ pub(crate) fn settings(disk: &SimulatedDisk) -> Settings {
         memory_high_water: 1 << 20,
         archiving: None,
         restore_from: None,
+        header_reader: |_| ferrymq_core::Headers::new(),
         timing: Timing::default(),
         scrubbing: Scrubbing::default(),
     }

@@ -206,6 +206,7 @@ impl World {
             memory_high_water: 64 << 20,
             archiving,
             restore_from,
+            header_reader: |_| ferrymq_core::Headers::new(),
             timing: Timing {
                 heartbeat: Duration::from_millis(250),
                 election: (Duration::from_millis(800), Duration::from_millis(1400)),

@@ -149,6 +149,7 @@ impl Cluster {
             memory_high_water: 64 << 20,
             archiving: self.archives.to.clone(),
             restore_from: self.archives.from.clone(),
+            header_reader: |_| ferrymq_core::Headers::new(),
             timing: Timing::default(),
             scrubbing: Scrubbing::default(),
         }
