@@ -6,7 +6,7 @@ use ferrymq_catalogue::{
     Standing,
     rights::{Permission, Rights, known_as},
 };
-use ferrymq_core::{ExchangeName, Identity, Kind, QueueName, Refusal, VirtualHostName};
+use ferrymq_core::{ExchangeKind, ExchangeName, Identity, Kind, QueueName, Refusal, RoutingKey, VirtualHostName};
 
 use crate::clients::Sessions;
 
@@ -36,6 +36,12 @@ enum Allowed {
     Nothing,
     Everything,
     By(Arc<Rights>),
+}
+
+impl Allowed {
+    fn has_topic_permissions(&self) -> bool {
+        matches!(self, Self::By(rights) if rights.has_topic_permissions())
+    }
 }
 
 impl Access {
@@ -87,12 +93,14 @@ impl Access {
 
     /// Refuses a publish that the user may not make. The version is the catalogue's, as it was when the message began or
     /// was routed: while that stays, an exchange is looked up once.
-    pub(crate) fn to_publish(&self, node: &Sessions, version: u64, exchange: &ExchangeName) -> Result<(), Refusal> {
+    ///
+    /// Returns whether the routing keys must pass [`Self::to_topic`] too.
+    pub(crate) fn to_publish(&self, node: &Sessions, version: u64, exchange: &ExchangeName) -> Result<bool, Refusal> {
         {
             let known = self.known();
             let is_current = known.version == version;
             if is_current && (matches!(known.allowed, Allowed::Everything) || known.may_write.contains(exchange)) {
-                return Ok(());
+                return Ok(known.allowed.has_topic_permissions());
             }
         }
         self.to_exchange(node, Permission::Write, exchange)?;
@@ -103,7 +111,31 @@ impl Access {
             }
             known.may_write.push(exchange.clone());
         }
-        Ok(())
+        Ok(known.allowed.has_topic_permissions())
+    }
+
+    /// Refuses a key that the user may not publish with (write) or bind by (read) at a topic exchange.
+    pub(crate) fn to_topic(
+        &self,
+        node: &Sessions,
+        permission: Permission,
+        exchange: &ExchangeName,
+        key: &RoutingKey,
+    ) -> Result<(), Refusal> {
+        let Allowed::By(rights) = self.current(node)? else { return Ok(()) };
+        let (user, host, exchange) = (&self.user, self.host.as_str(), exchange.as_str());
+        if exchange.is_empty() || rights.allows_topic(permission, host, exchange, key.as_str()) {
+            return Ok(());
+        }
+        // An exchange that this node does not know may be a topic exchange by the time of the binding.
+        let kind = node.catalogue.read(|catalogue| catalogue.exchange(host, exchange).map(|record| record.kind))?;
+        if kind.is_some_and(|kind| kind != ExchangeKind::Topic) {
+            return Ok(());
+        }
+        let reason = format!(
+            "{permission} access to topic '{key}' in exchange '{exchange}' in vhost '{host}' refused for user '{user}'"
+        );
+        Err(Refusal::Forbidden { reason })
     }
 
     fn check(&self, node: &Sessions, permission: Permission, kind: Kind, name: &str) -> Result<(), Refusal> {

@@ -1,11 +1,20 @@
-//! A client's session: the port that front ends call. How queues are declared is in `session/declaring.rs`, and
-//! exchanges in `session/exchanges.rs`; how the catalogue is changed, in `session/changing.rs`; what publishes keep while they
-//! wait, in `session/lists.rs`.
+//! A client's session: the port that front ends call.
+//!
+//! | file in `session/` | what is in it |
+//! |---|---|
+//! | `declaring.rs` | declares queues |
+//! | `exchanges.rs` | declares exchanges |
+//! | `bindings.rs` | binds and unbinds queues and exchanges |
+//! | `changing.rs` | proposes these changes to the catalogue |
+//! | `routing.rs` | finds the destinations of a message |
+//! | `lists.rs` | bounds the lists of queues that waiting publishes keep |
 
+mod bindings;
 mod changing;
 mod declaring;
 mod exchanges;
 mod lists;
+mod routing;
 
 use std::{
     num::NonZeroU16,
@@ -15,11 +24,11 @@ use std::{
     },
 };
 
-use ferrymq_catalogue::{BindingRecord, Command, Owner, QueueRecord, Retention, Routed, rights::Permission};
+use ferrymq_catalogue::{Command, Destinations, Owner, QueueRecord, Retention, rights::Permission};
 use ferrymq_core::{
-    BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeDeclaration, ExchangeName, Gotten,
-    Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName, QueueState, Refusal,
-    Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
+    BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeBinding, ExchangeDeclaration,
+    ExchangeName, Gotten, Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName,
+    QueueState, Refusal, Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
 };
 use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use futures::FutureExt as _;
@@ -28,14 +37,17 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use self::{exchanges::Promised, lists::Lists};
+use self::{
+    exchanges::{Promised, may_change_exchange},
+    lists::Lists,
+};
 use crate::{
     access::Access,
     clients::{LogConsumers, NewLogConsumer, Pace, Sessions},
     counters::Count,
     gateway::{Deletion, NewConsumer, Only, Publisher},
     link::QueueCounts,
-    metadata::{QueueLocation, find_queues},
+    metadata::QueueLocation,
     refusal::unavailable,
     timeouts::PATIENCE,
 };
@@ -136,17 +148,10 @@ impl Session {
         }
     }
 
-    /// Refuses a queue that is not there, or is another session's.
-    async fn may_use(&self, name: &QueueName) -> Result<(), Refusal> {
-        // Bindings go by its name, and no shard is asked that would say that the one known here is gone.
-        self.node.catalogue.catch_up().await?;
-        self.known_queue(name).map(|_| ())
-    }
-
     /// A queue that this session may use, as far as this node knows.
     fn known_queue(&self, name: &QueueName) -> Result<(QueueRecord, QueueLocation), Refusal> {
         let record =
-            self.node.catalogue.read(|catalogue| catalogue.queue(self.host.as_str(), name.as_str()).cloned())?;
+            self.node.catalogue.read(|catalogue| catalogue.client_queue(self.host.as_str(), name.as_str()).cloned())?;
         let place = record.as_ref().and_then(|record| QueueLocation::of(self.host.as_str(), name.as_str(), record));
         let (Some(record), Some(place)) = (record, place) else {
             return Err(Refusal::NotFound {
@@ -172,33 +177,8 @@ impl Session {
         Ok(QueueState { name: name.clone(), messages: ready, consumers })
     }
 
-    fn binding(&self, binding: &BindingDeclaration) -> BindingRecord {
-        BindingRecord {
-            exchange: binding.source.to_string(),
-            queue: binding.queue.to_string(),
-            key: binding.routing_key.to_string(),
-        }
-    }
-
     fn may(&self, permission: Permission, queue: &QueueName) -> Result<(), Refusal> {
         self.access.to_queue(&self.node, permission, queue)
-    }
-
-    /// Who binds a queue, or unbinds it, lets it have what comes through the exchange.
-    fn may_bind(&self, binding: &BindingDeclaration) -> Result<(), Refusal> {
-        self.may(Permission::Write, &binding.queue)?;
-        self.access.to_exchange(&self.node, Permission::Read, &binding.source)
-    }
-
-    fn may_change_exchange(&self, name: &ExchangeName) -> Result<(), Refusal> {
-        let reason = if name.is_default() {
-            "operation not permitted on the default exchange".to_owned()
-        } else if name.as_str().starts_with("amq.") {
-            format!("exchange name '{name}' contains reserved prefix 'amq.*'")
-        } else {
-            return Ok(());
-        };
-        Err(Refusal::Forbidden { reason })
     }
 
     /// What a queue keeps, where it is a log.
@@ -327,67 +307,18 @@ impl Session {
         Ok(Some(Gotten { delivery, remaining: got.remaining }))
     }
 
-    /// Catches up, where this node has not since it heard of the client: many messages that nobody wants come together.
-    async fn learn(&self) -> Result<(), Refusal> {
-        #[cfg(feature = "simulation")]
-        if ferrymq_replication::simulation::Flaw::UnroutableByOwnCopy.is_set() {
-            return Ok(());
-        }
-        let heard = self.heard.load(Ordering::Acquire);
-        if heard == 0 || self.learnt.load(Ordering::Acquire) != heard {
-            self.node.catalogue.catch_up().await?;
-            self.learnt.store(heard, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    /// The queues that a message goes to, as far as this node knows.
-    async fn route(&self, message: &Message, partition: Option<u32>) -> Result<Vec<(QueueId, u32)>, Refusal> {
-        let key = message.routing_key.as_str();
-        let (routed, users) = self.node.catalogue.read(|catalogue| {
-            let at = (self.host.as_str(), message.exchange.as_str(), key);
-            (catalogue.route(at, partition, &self.turn), catalogue.users_version())
-        })?;
-        self.access.to_publish(&self.node, users, &message.exchange)?;
-        let names = || (message.exchange.to_string(), self.host.to_string());
-        match routed {
-            Routed::To(queues) => find_queues(queues, key).await.ok_or_else(|| unavailable("the broker is stopping")),
-            Routed::NoExchange => {
-                let (name, virtual_host) = names();
-                Err(Refusal::NotFound { kind: Kind::Exchange, name, virtual_host })
-            }
-            Routed::Internal => {
-                let (name, virtual_host) = names();
-                let reason = format!("cannot publish to internal exchange '{name}' in vhost '{virtual_host}'");
-                Err(Refusal::Forbidden { reason })
-            }
-            Routed::NoPartition { partitions } => {
-                let ((name, virtual_host), partition) = (names(), partition.unwrap_or_default());
-                Err(Refusal::NoPartition { name, virtual_host, partition, partitions })
-            }
-        }
-    }
-
-    /// The same, for a publish that goes on now.
+    /// Returns the destinations of a publish that goes on now.
     async fn queues_for(
         &self,
         message: &Message,
         partition: Option<u32>,
         has_waited: bool,
-    ) -> Result<Vec<(QueueId, u32)>, Refusal> {
+    ) -> Result<Destinations, Refusal> {
         if has_waited {
             // A disk may have filled meanwhile.
             self.node.shards.until_not_blocked().await;
         }
-        match self.route(message, partition).await {
-            Ok(queues) if !queues.is_empty() => Ok(queues),
-            // That nobody wants it is said once all is known that there is.
-            Ok(_) | Err(Refusal::NotFound { .. } | Refusal::NoPartition { .. }) => {
-                self.learn().await?;
-                self.route(message, partition).await
-            }
-            Err(refusal) => Err(refusal),
-        }
+        self.destinations(message, partition).await
     }
 
     fn count_published(&self, message: &Message) {
@@ -414,6 +345,7 @@ impl SessionPort for Session {
             return Ok(());
         }
         self.node.catalogue.catch_up().await?;
+        self.require_built_in(name).await?;
         if self.node.catalogue.read(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).is_some())? {
             return Ok(());
         }
@@ -423,7 +355,7 @@ impl SessionPort for Session {
 
     async fn delete_exchange(&self, name: &ExchangeName, if_unused: bool) -> Result<(), Refusal> {
         self.access.to_exchange(&self.node, Permission::Configure, name)?;
-        self.may_change_exchange(name)?;
+        may_change_exchange(name)?;
         self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
         // In any case: an earlier deletion that this node hears of only later would be taken for this one.
@@ -476,34 +408,24 @@ impl SessionPort for Session {
     }
 
     async fn bind(&self, binding: BindingDeclaration) -> Result<(), Refusal> {
-        self.may_bind(&binding)?;
-        self.may_use(&binding.queue).await?;
-        if binding.source.is_default() {
-            return self.may_change_exchange(&binding.source);
-        }
-        self.bind_to(&binding.source, self.binding(&binding)).await
+        self.add_binding(binding.into()).await
     }
 
     async fn unbind(&self, binding: BindingDeclaration) -> Result<(), Refusal> {
-        self.may_bind(&binding)?;
-        // Also to let go of it, one must be allowed to use it.
-        match self.may_use(&binding.queue).await {
-            Err(Refusal::NotFound { .. }) => return Ok(()),
-            found => found?,
-        }
-        if binding.source.is_default() {
-            return self.may_change_exchange(&binding.source);
-        }
-        let record = self.binding(&binding);
-        match self.change(Command::Unbind { virtual_host: self.host.to_string(), binding: record }).await {
-            Ok(_) | Err(Refusal::NotFound { .. }) => Ok(()),
-            Err(refusal) => Err(refusal),
-        }
+        self.remove_binding(binding.into()).await
+    }
+
+    async fn bind_exchange(&self, binding: ExchangeBinding) -> Result<(), Refusal> {
+        self.add_binding(binding.into()).await
+    }
+
+    async fn unbind_exchange(&self, binding: ExchangeBinding) -> Result<(), Refusal> {
+        self.remove_binding(binding.into()).await
     }
 
     fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
         let users = self.node.catalogue.read(|catalogue| catalogue.users_version())?;
-        self.access.to_publish(&self.node, users, exchange)
+        self.access.to_publish(&self.node, users, exchange).map(|_| ())
     }
 
     async fn publish(&self, message: Message, partition: Option<u32>, tag: Option<Tag>) -> Result<Published, Refusal> {
@@ -513,15 +435,17 @@ impl SessionPort for Session {
         // Behind that: what had the room before may have filled a disk.
         self.node.shards.until_not_blocked().await;
         // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
-        let (queues, _place) = self.lists.keep(|has_waited| self.queues_for(&message, partition, has_waited)).await?;
+        let route = |has_waited| self.queues_for(&message, partition, has_waited);
+        let capacity = |to: &Destinations| to.queues.capacity() + to.delayed.capacity();
+        let (to, _place) = self.lists.keep(route, capacity).await?;
         self.count_published(&message);
-        if queues.is_empty() {
+        if to.queues.is_empty() && to.delayed.is_empty() {
             self.node.shards.counters().add(Count::Unroutable, 1);
             return Ok(Published::Unroutable(message));
         }
         // A queue that goes while this waits says so, and what was for it is routed anew.
-        self.node.shards.until_room(queues.iter().map(|(_, shard)| *shard)).await;
-        self.node.shards.put_message((&message, partition), &queues, &self.publisher, (tag, room)).await;
+        self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
+        self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await;
         permit.forget();
         Ok(Published::Routed)
     }

@@ -5,12 +5,21 @@ use std::{
     sync::{Arc, atomic::AtomicU32},
 };
 
-use ferrymq_catalogue::Routed;
+use ferrymq_catalogue::{Destinations, Routed, Routing};
 use ferrymq_core::{Confirmation, Message, Tag};
-use ferrymq_queue::QueueId;
+use ferrymq_queue::{CommandWriter, QueueId, Target};
 
 use super::{Missed, Publisher, Several, ShardClient, Waiter, complete, refuse};
-use crate::metadata::find_queues;
+use crate::metadata::{find_queues, finish_walk};
+
+/// Writes the copy for one queue, which may be that of a delayed exchange.
+fn write_copy(commands: &mut CommandWriter, queue: QueueId, to: &Destinations, message: &Message) {
+    if to.delayed.iter().any(|(delayed, _)| *delayed == queue) {
+        commands.put(&[Target { queue, is_delayed: true }], message);
+    } else {
+        commands.enqueue(queue, message);
+    }
+}
 
 impl ShardClient {
     /// Puts a message into queues, of which there is at least one. Each gets a copy, once there is room for it: a large message
@@ -18,20 +27,23 @@ impl ShardClient {
     pub(crate) async fn put_message(
         &self,
         (message, partition): (&Message, Option<u32>),
-        queues: &[(QueueId, u32)],
+        to: &Destinations,
         publisher: &Arc<Publisher>,
         (tag, room): (Option<Tag>, u32),
     ) {
-        if let [(queue, shard)] = *queues {
+        if let [(queue, shard)] = to.queues[..]
+            && to.delayed.is_empty()
+        {
             let waiter = Waiter::Published { queue, publisher: publisher.clone(), tag, room, partition };
             return self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
         }
+        let queues = [&to.queues[..], &to.delayed[..]].concat();
         let numbers = queues.iter().map(|(queue, _)| *queue).collect();
         let several = Arc::new(Several::new(numbers, publisher.clone(), tag, room, partition));
         for (copy, (queue, shard)) in queues.iter().copied().enumerate() {
             self.until_room(std::iter::once(shard)).await;
             let waiter = several.waiter((queue, shard), &queues[..copy]);
-            self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
+            self.put(shard, Some(waiter), |commands| write_copy(commands, queue, to, message));
         }
     }
 
@@ -47,18 +59,18 @@ impl ShardClient {
             for Missed { several, gone, message } in missed {
                 let instead = if knows { this.queues_now(&several, &gone, &message).await } else { None };
                 let waiter = |queue| Waiter::PublishedToOneOf { queue, several: several.clone(), is_first: false };
-                let Some(instead) = instead else {
+                let Some(to) = instead else {
                     refuse(gone.into_iter().map(waiter).collect(), this.consumers());
                     continue;
                 };
-                let instead = several.goes_to(instead);
+                let instead = several.goes_to([&to.queues[..], &to.delayed[..]].concat());
                 for (copy, (queue, shard)) in instead.iter().copied().enumerate() {
                     // The first has the room of the one that missed its queue.
                     if copy > 0 {
                         this.until_room(std::iter::once(shard)).await;
                     }
                     let waiter = several.waiter((queue, shard), &instead[..copy]);
-                    this.put(shard, Some(waiter), |commands| commands.enqueue(queue, &message));
+                    this.put(shard, Some(waiter), |commands| write_copy(commands, queue, &to, &message));
                 }
                 complete(gone.into_iter().map(waiter).collect(), Confirmation::Rejected, this.consumers());
             }
@@ -67,27 +79,30 @@ impl ShardClient {
 
     /// The queues that a message goes to now that some are gone; nothing where it is refused. It is in one partition at most,
     /// and in no other than the one that it names.
-    async fn queues_now(
-        &self,
-        several: &Several,
-        gone: &HashSet<QueueId>,
-        message: &Message,
-    ) -> Option<Vec<(QueueId, u32)>> {
+    async fn queues_now(&self, several: &Several, gone: &HashSet<QueueId>, message: &Message) -> Option<Destinations> {
         // Its partition, where it had one that is gone and names none, is that of its key.
         let (key, turn, went_to) = (message.routing_key.as_str(), AtomicU32::new(0), several.went_to_beside(gone));
         let (host, exchange) = (several.publisher.virtual_host.as_str(), message.exchange.as_str());
-        let named = several.partition;
-        let routed = self.catalogue.read(|catalogue| match catalogue.route((host, exchange, key), named, &turn) {
-            Routed::To(queues) if catalogue.has_partition_among(host, exchange, &went_to) => {
-                Routed::To(queues.without_partition())
+        let reader = self.local.settings.header_reader;
+        let routing = self.catalogue.read(|catalogue| {
+            match catalogue.route_message(host, message, several.partition, &turn, reader) {
+                Routing::Plain(Routed::To(queues)) if catalogue.has_partition_among(host, exchange, &went_to) => {
+                    Routing::Plain(Routed::To(queues.without_partition()))
+                }
+                routing => routing,
             }
-            routed => routed,
         });
-        match routed.ok()? {
-            Routed::To(queues) => find_queues(queues, key).await,
+        match routing.ok()? {
+            Routing::Walk(mut walk) => {
+                walk.set_stored_in(went_to);
+                finish_walk(&self.catalogue, walk).await.ok()
+            }
+            Routing::Plain(Routed::To(queues)) => {
+                Some(Destinations { queues: find_queues(queues, key).await?, delayed: Vec::new() })
+            }
             // As it would be refused if it came now.
-            Routed::NoPartition { .. } => None,
-            Routed::NoExchange | Routed::Internal => Some(Vec::new()),
+            Routing::Plain(Routed::NoPartition { .. }) => None,
+            Routing::Plain(Routed::NoExchange | Routed::Internal) => Some(Destinations::default()),
         }
     }
 }

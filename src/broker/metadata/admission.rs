@@ -56,6 +56,10 @@ pub(super) fn is_of_clients(command: &Command) -> bool {
             | Command::DeleteQueue { .. }
             | Command::Bind { .. }
             | Command::Unbind { .. }
+            | Command::DeclareQueueWithArguments { .. }
+            | Command::DeclareExchangeWithArguments { .. }
+            | Command::BindExtended { .. }
+            | Command::UnbindExtended { .. }
     )
 }
 

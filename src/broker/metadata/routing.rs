@@ -27,12 +27,19 @@ pub(crate) async fn find_queues(queues: Queues, key: &str) -> Option<Vec<Target>
 }
 
 /// Takes a walk to its end. Its costly matches wait for their turn in the same way.
-#[expect(dead_code, reason = "sessions route by one key so far")]
-pub(crate) async fn finish_walk(catalogue: &CatalogueClient, mut walk: Box<Walk>) -> Result<Destinations, Refusal> {
+pub(crate) async fn finish_walk(catalogue: &CatalogueClient, walk: Box<Walk>) -> Result<Destinations, Refusal> {
+    Ok(finish_walk_with_misses(catalogue, walk).await?.0)
+}
+
+/// Does the same, and also returns [`Walk::has_missed`], for a caller that has not caught up.
+pub(crate) async fn finish_walk_with_misses(
+    catalogue: &CatalogueClient,
+    mut walk: Box<Walk>,
+) -> Result<(Destinations, bool), Refusal> {
     let mut step = walk.advance(Some(PLACES_AT_ONCE));
     loop {
         match step {
-            Step::Done(destinations) => return Ok(destinations),
+            Step::Done(destinations) => return Ok((destinations, walk.has_missed())),
             Step::LookUp => {
                 tokio::task::coop::consume_budget().await;
                 catalogue.read(|catalogue| catalogue.look_up(&mut walk))?;

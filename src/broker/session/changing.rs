@@ -35,8 +35,17 @@ impl Session {
     }
 
     /// Changes the catalogue for the client; what that denies is refused.
-    pub(super) async fn change(&self, command: Command) -> Result<Answer, Refusal> {
-        let spared = if self.node.shards.spares_disks() { self.spare_disks(&command).await? } else { None };
+    pub(super) async fn change(&self, mut command: Command) -> Result<Answer, Refusal> {
+        let catalogue = &self.node.catalogue;
+        let mut spared = if self.node.shards.spares_disks() { self.spare_disks(&command).await? } else { None };
+        if spared.is_none() && command.level() > catalogue.level() {
+            // A raised cluster cannot go back to an earlier version, so a command without effect must not raise it.
+            catalogue.catch_up().await?;
+            spared = catalogue.read(|catalogue| catalogue.answer_if_unchanged(&command))?;
+            if catalogue.may_write(&command).is_err() {
+                command = command.without_queue_type().unwrap_or(command);
+            }
+        }
         let answer = match spared {
             Some(answer) => answer,
             None => {
@@ -45,7 +54,7 @@ impl Session {
                     Some(declared) => Some(self.room_for(declared).await?),
                     None => None,
                 };
-                self.node.catalogue.propose_for_client(command).await?
+                catalogue.propose_for_client(command).await?
             }
         };
         match answer {

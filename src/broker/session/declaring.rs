@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ferrymq_catalogue::{Answer, Command, Retention, rights::Permission};
-use ferrymq_core::{Kind, QueueDeclaration, QueueName, QueueState, Refusal};
+use ferrymq_catalogue::{Answer, Command, rights::Permission};
+use ferrymq_core::{ExchangeName, Kind, QueueDeclaration, QueueName, QueueState, QueueType, Refusal};
 use ferrymq_queue::QueueId;
 use futures::FutureExt as _;
 use tokio::time::{Instant, sleep};
@@ -17,9 +17,11 @@ const ASK_AGAIN: Duration = Duration::from_millis(250);
 impl Session {
     /// Declares a queue, by whatever name; where it has none, it gets one.
     pub(super) async fn declare(&self, mut queue: QueueDeclaration) -> Result<QueueState, Refusal> {
-        if queue.log.is_some() {
-            self.may_be_log(&queue)?;
+        if queue.log.is_some() || queue.attributes.queue_type == Some(QueueType::Quorum) {
+            self.must_be_permanent(&queue)?;
         }
+        // As in RabbitMQ: it ends with its connection, so it may be declared again as durable or not.
+        queue.durable &= !queue.exclusive;
         if queue.name.is_empty() {
             queue.name = QueueName::new(format!("amq.gen-{}", uuid::Uuid::new_v4().simple()))?;
             let name = queue.name.clone();
@@ -62,21 +64,11 @@ impl Session {
     }
 
     async fn make_queue(&self, name: &QueueName, queue: &QueueDeclaration) -> Result<QueueState, Refusal> {
-        let (virtual_host, mirrors) = (self.host.to_string(), queue.mirrors);
-        let command = match queue.log {
-            Some(log) => {
-                let retention = Retention::of(log);
-                Command::DeclareLog { virtual_host, name: name.to_string(), mirrors, retention }
-            }
-            None => Command::DeclareQueue {
-                virtual_host,
-                name: name.to_string(),
-                durable: queue.durable,
-                auto_delete: queue.auto_delete,
-                exclusive: queue.exclusive.then(|| self.owner()),
-                mirrors,
-            },
-        };
+        if let Some(exchange) = &queue.attributes.dead_letter_exchange {
+            self.may(Permission::Read, name)?;
+            self.access.to_exchange(&self.node, Permission::Write, &ExchangeName::new(exchange.as_str())?)?;
+        }
+        let command = self.queue_command(queue)?;
         let no_sense = || unavailable("the catalogue gave an answer that makes no sense");
         let Answer::Queue { id, shard, made } = self.change(command).await? else { return Err(no_sense()) };
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
@@ -85,6 +77,7 @@ impl Session {
         if queue.exclusive {
             self.node.own(self.number, id, name.as_str(), queue.auto_delete);
         }
+        self.node.shards.configure_first(id, shard);
         if !made {
             return self.declared_again(queue, &place).await;
         }
@@ -99,11 +92,10 @@ impl Session {
             Err(Refusal::NotFound { .. }) => None,
             Err(refusal) => return Err(refusal),
         };
+        let command = self.queue_command(queue)?;
+        let answer = self.node.catalogue.read(|catalogue| catalogue.answer_if_unchanged(&command))?;
         if let Some((record, place)) = &current
-            && (self.log(place.id)? == queue.log.map(Retention::of) || self.is_partition(queue)?)
-            && record.durable == queue.durable
-            && record.auto_delete == queue.auto_delete
-            && record.exclusive.is_some() == queue.exclusive
+            && (matches!(answer, Some(Answer::Queue { id, .. }) if id == record.id) || self.is_partition(queue)?)
         {
             #[cfg(feature = "simulation")]
             if ferrymq_replication::simulation::Flaw::ConfirmIntoDeleted.is_set() {
@@ -142,7 +134,13 @@ impl Session {
         Ok(counted.await?.unwrap_or_else(|| QueueState { name: queue.name.clone(), messages: 1, consumers: 1 }))
     }
 
-    fn may_be_log(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {
+    fn queue_command(&self, queue: &QueueDeclaration) -> Result<Command, Refusal> {
+        let owner = self.owner();
+        self.node.catalogue.read(|catalogue| catalogue.queue_command(self.host.as_str(), queue, owner))
+    }
+
+    /// Refuses a stream or a quorum queue that is transient, exclusive or auto-delete.
+    fn must_be_permanent(&self, queue: &QueueDeclaration) -> Result<(), Refusal> {
         let faults =
             [("non-durable", !queue.durable), ("exclusive-owner", queue.exclusive), ("auto-delete", queue.auto_delete)];
         let Some((property, _)) = faults.into_iter().find(|(_, fault)| *fault) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! Declaring exchanges, and binding to them.
+//! Declares exchanges.
 //!
 //! A client that recovers declares its exchanges, then its queues, and binds them. An auto-delete exchange may be there only by
 //! the exclusive or auto-delete queue of its old connection, which is deleted some time in between and takes the exchange along.
@@ -10,8 +10,9 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use ferrymq_catalogue::{BindingRecord, Catalogue, Command, ExchangeRecord, Owner, rights::Permission};
-use ferrymq_core::{ExchangeDeclaration, ExchangeName, Kind, Refusal};
+use ferrymq_catalogue::{Answer, Catalogue, Command, Destination, Owner, rights::Permission};
+use ferrymq_core::{ExchangeDeclaration, ExchangeName, Refusal};
+use ferrymq_queue::QueueId;
 
 use super::Session;
 
@@ -22,92 +23,111 @@ const LOOKED_AT: usize = 32;
 
 /// Exchanges that a session has declared and not bound to yet, and that may go with queues that nobody asks to delete.
 #[derive(Default)]
-pub(super) struct Promised(Mutex<VecDeque<(String, ExchangeRecord)>>);
+pub(super) struct Promised(Mutex<VecDeque<ExchangeDeclaration>>);
 
 impl Promised {
-    fn all(&self) -> MutexGuard<'_, VecDeque<(String, ExchangeRecord)>> {
+    fn all(&self) -> MutexGuard<'_, VecDeque<ExchangeDeclaration>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remember(&self, name: &str, exchange: ExchangeRecord) {
+    fn remember(&self, exchange: &ExchangeDeclaration) -> Result<(), Refusal> {
+        // The names are copied, as they may be slices of a large input buffer.
+        let copy = |name: &ExchangeName| ExchangeName::new(name.to_string());
+        let (name, alternate) = (copy(&exchange.name)?, exchange.alternate.as_ref().map(copy).transpose()?);
         let mut all = self.all();
         if all.len() >= REMEMBERED {
             all.pop_front();
         }
-        all.push_back((name.to_owned(), exchange));
+        all.push_back(ExchangeDeclaration { name, alternate, ..*exchange });
+        Ok(())
     }
 
-    fn find(&self, name: &str) -> Option<ExchangeRecord> {
-        self.all().iter().find(|(known, _)| known == name).map(|(_, exchange)| *exchange)
+    pub(super) fn find(&self, name: &str) -> Option<ExchangeDeclaration> {
+        self.all().iter().find(|known| known.name.as_str() == name).cloned()
     }
 
     pub(super) fn forget(&self, name: &str) {
-        self.all().retain(|(known, _)| known != name);
+        self.all().retain(|known| known.name.as_str() != name);
     }
 }
 
 impl Session {
     /// Declares an exchange.
     pub(super) async fn make_exchange(&self, exchange: &ExchangeDeclaration) -> Result<(), Refusal> {
-        let record = ExchangeRecord {
-            kind: exchange.kind,
-            durable: exchange.durable,
-            auto_delete: exchange.auto_delete,
-            internal: exchange.internal,
-        };
-        self.have_exchange(&exchange.name, record).await?;
+        self.have_exchange(exchange).await?;
         let (host, name, own) = (self.host.as_str(), exchange.name.as_str(), self.owner());
         self.promised.forget(name);
-        if record.auto_delete && self.node.catalogue.read(|catalogue| goes_with_others(catalogue, host, name, own))? {
-            self.promised.remember(name, record);
+        if exchange.auto_delete && self.node.catalogue.read(|catalogue| goes_with_others(catalogue, host, name, own))? {
+            self.promised.remember(exchange)?;
         }
         Ok(())
     }
 
     /// Makes an exchange, unless it is there as wanted.
-    async fn have_exchange(&self, name: &ExchangeName, wanted: ExchangeRecord) -> Result<(), Refusal> {
+    pub(super) async fn have_exchange(&self, wanted: &ExchangeDeclaration) -> Result<(), Refusal> {
+        let name = &wanted.name;
         self.access.to_exchange(&self.node, Permission::Configure, name)?;
-        let known =
-            || self.node.catalogue.read(|catalogue| catalogue.exchange(self.host.as_str(), name.as_str()).copied());
-        let current = known()?;
-        if current.is_none() {
-            self.may_change_exchange(name)?;
-        }
-        if current == Some(wanted) {
+        self.require_built_in(name).await?;
+        let command = Command::declare_exchange(self.host.as_str(), wanted);
+        let known = || self.node.catalogue.read(|catalogue| catalogue.answer_if_unchanged(&command));
+        if known()?.is_none() {
+            may_change_exchange(name)?;
+        } else {
             // It may have been deleted at another node just now.
             self.node.catalogue.catch_up().await?;
-            if known()? == Some(wanted) {
+            if matches!(known()?, Some(Answer::Done | Answer::Queue { .. })) {
                 return Ok(());
             }
         }
-        let (virtual_host, name) = (self.host.to_string(), name.to_string());
-        self.change(Command::DeclareExchange { virtual_host, name, exchange: wanted }).await.map(|_| ())
+        if let Some(alternate) = &wanted.alternate {
+            self.access.to_exchange(&self.node, Permission::Read, name)?;
+            self.access.to_exchange(&self.node, Permission::Write, alternate)?;
+        }
+        // A delayed exchange has a queue.
+        if let Answer::Queue { id, shard, .. } = self.change(command).await? {
+            self.node.shards.create_in_shard(shard, QueueId::new(id).as_slice()).await?;
+        }
+        Ok(())
     }
 
-    /// Makes a binding to this exchange.
-    pub(super) async fn bind_to(&self, source: &ExchangeName, binding: BindingRecord) -> Result<(), Refusal> {
-        let bind = || Command::Bind { virtual_host: self.host.to_string(), binding: binding.clone() };
-        let promised = self.promised.find(source.as_str());
-        if let Err(refusal) = self.change(bind()).await {
-            let is_gone = matches!(refusal, Refusal::NotFound { kind: Kind::Exchange, .. });
-            let exchange = promised.filter(|_| is_gone).ok_or(refusal)?;
-            self.have_exchange(source, exchange).await?;
-            self.change(bind()).await?;
+    /// Raises the cluster's level if this is a built-in exchange that comes with it.
+    pub(super) async fn require_built_in(&self, name: &ExchangeName) -> Result<(), Refusal> {
+        if self.node.catalogue.read(|catalogue| catalogue.awaits_level(name.as_str()))? {
+            self.node.catalogue.require_queue_rules().await?;
         }
-        self.promised.forget(source.as_str());
         Ok(())
     }
 }
 
-/// Whether an exchange is bound only to auto-delete queues and to exclusive ones of other sessions, or has gone already.
+pub(super) fn not_on_default_exchange(name: &ExchangeName) -> Result<(), Refusal> {
+    if name.is_default() {
+        return Err(Refusal::Forbidden { reason: "operation not permitted on the default exchange".to_owned() });
+    }
+    Ok(())
+}
+
+/// Refuses the names that clients may neither create nor delete.
+pub(super) fn may_change_exchange(name: &ExchangeName) -> Result<(), Refusal> {
+    if name.as_str().starts_with("amq.") {
+        return Err(Refusal::Forbidden { reason: format!("exchange name '{name}' contains reserved prefix 'amq.*'") });
+    }
+    not_on_default_exchange(name)
+}
+
+/// Returns whether an exchange is gone, or is bound only to what is auto-delete or exclusive to other sessions.
 fn goes_with_others(catalogue: &Catalogue, host: &str, exchange: &str, own: Owner) -> bool {
     let Some(content) = catalogue.records.virtual_hosts.get(host) else { return false };
-    let may_go = |binding: &BindingRecord| {
-        let queue = content.queues.get(&binding.queue);
+    let may_go = |queue: &str| {
+        let queue = content.queues.get(queue);
         queue.is_some_and(|queue| queue.auto_delete || queue.exclusive.is_some_and(|owner| owner != own))
     };
-    if content.bindings_to(exchange).next().is_none() {
+    let extended = catalogue.extended_bindings_from(host, exchange).map(|binding| match &binding.destination {
+        Destination::Queue(name) => may_go(name),
+        Destination::Exchange(name) => content.exchanges.get(name).is_some_and(|record| record.auto_delete),
+    });
+    let mut ends = content.bindings_to(exchange).map(|binding| may_go(&binding.queue)).chain(extended).peekable();
+    if ends.peek().is_none() {
         return !content.exchanges.contains_key(exchange);
     }
-    content.bindings_to(exchange).take(LOOKED_AT).all(may_go)
+    ends.take(LOOKED_AT).all(|may_go| may_go)
 }

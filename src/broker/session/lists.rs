@@ -20,18 +20,19 @@ impl Lists {
     }
 
     /// A list, with its place where it needs one. What makes it is told whether that was waited for.
-    pub(super) async fn keep<T, F>(
+    pub(super) async fn keep<L, F>(
         &self,
         route: impl Fn(bool) -> F,
-    ) -> Result<(Vec<T>, Option<SemaphorePermit<'_>>), Refusal>
+        capacity: fn(&L) -> usize,
+    ) -> Result<(L, Option<SemaphorePermit<'_>>), Refusal>
     where
-        F: Future<Output = Result<Vec<T>, Refusal>>,
+        F: Future<Output = Result<L, Refusal>>,
     {
         let mut place = None;
         loop {
             let has_waited = place.is_some();
             let list = route(has_waited).await?;
-            if has_waited || list.capacity() <= SHORT {
+            if has_waited || capacity(&list) <= SHORT {
                 return Ok((list, place));
             }
             if let Ok(free) = self.0.try_acquire() {
@@ -59,12 +60,12 @@ mod tests {
         let (lists, queue, mut kept) = (Lists::new(), Arc::new(()), Vec::new());
         let long = |has_waited: bool| ready(Ok(vec![queue.clone(); 100 + usize::from(has_waited)]));
         for _ in 0..LONG_ONES {
-            kept.push(lists.keep(long).await.unwrap());
+            kept.push(lists.keep(long, Vec::capacity).await.unwrap());
         }
-        let mut waits = pin!(lists.keep(long));
+        let mut waits = pin!(lists.keep(long, Vec::capacity));
         assert!(waits.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         assert_eq!(Arc::strong_count(&queue), 1 + LONG_ONES * 100);
-        assert!(lists.keep(|_| ready(Ok(vec![0_u8; SHORT]))).await.unwrap().1.is_none());
+        assert!(lists.keep(|_| ready(Ok(vec![0_u8; SHORT])), Vec::capacity).await.unwrap().1.is_none());
         kept.clear();
         assert_eq!(waits.await.unwrap().0.len(), 101);
     }

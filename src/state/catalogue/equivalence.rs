@@ -35,7 +35,7 @@ fn arguments(of: &QueueAttributes) -> [(&'static str, Value); 15] {
         ("x-delivery-limit", number(of.delivery_limit)),
         ("x-consumer-timeout", number(of.consumer_timeout)),
         ("x-order", text(of.order.map(|it| it.as_str()))),
-        ("x-delay", number(of.delay)),
+        ("x-delivery-delay", number(of.delay)),
     ]
 }
 

@@ -77,6 +77,7 @@ pub struct Walk {
     queue_names: Vec<RoutingKey>,
     to_visit: Vec<Visit>,
     matches: usize,
+    has_missed: bool,
     queues: BTreeMap<QueueId, u32>,
     delayed: Vec<Target>,
 }
@@ -133,7 +134,9 @@ impl Catalogue {
     pub fn look_up(&self, walk: &mut Walk) {
         for _ in 0..LOOKUPS_AT_ONCE {
             if let Some(name) = walk.queue_names.pop() {
-                walk.queues.extend(self.client_queue(&walk.host, name.as_str()).and_then(target));
+                let queue = self.client_queue(&walk.host, name.as_str()).and_then(target);
+                walk.has_missed |= queue.is_none();
+                walk.queues.extend(queue);
                 continue;
             }
             let Some(name) = walk.to_look_up.pop() else { return };
@@ -197,6 +200,7 @@ impl Walk {
             queue_names: Vec::new(),
             to_visit: Vec::new(),
             matches: 0,
+            has_missed: false,
             queues: BTreeMap::new(),
             delayed: Vec::new(),
         }
@@ -205,6 +209,12 @@ impl Walk {
     /// Names the queues that have a message which is routed again. A topic that has it in one partition gets it in no other.
     pub fn set_stored_in(&mut self, queues: HashSet<QueueId>) {
         self.stored_in = queues;
+    }
+
+    /// Returns whether it took an alternate exchange, or found no queue of a name. A newer copy of the catalogue may have the
+    /// binding or the queue.
+    pub fn has_missed(&self) -> bool {
+        self.has_missed
     }
 
     /// Matches the message at the exchanges that were looked up. With a bound, it stops before a match that takes more than
@@ -246,6 +256,7 @@ impl Walk {
     fn follow(&mut self, visit: Visit, hops: BTreeSet<Hop>) {
         let Visit { queues, partitions, alternate, .. } = visit;
         if let Some(alternate) = alternate.filter(|_| hops.is_empty() && queues.one.is_none()) {
+            self.has_missed = true;
             self.reach(alternate);
         }
         let mut bound = Vec::new();

@@ -1,0 +1,98 @@
+//! Finds the destinations of a message by this node's copy of the catalogue, which may be behind.
+
+use std::sync::atomic::Ordering;
+
+use ferrymq_catalogue::{Destinations, Routed, Routing, rights::Permission};
+use ferrymq_core::{Kind, Message, Refusal};
+use tokio::task::yield_now;
+
+use super::Session;
+use crate::{
+    metadata::{find_queues, finish_walk_with_misses},
+    refusal::unavailable,
+};
+
+impl Session {
+    /// Checks that the user may publish a message, and returns where it goes. It is unroutable if both lists are empty.
+    ///
+    /// The node catches up before it concludes anything from a binding, queue or exchange that it lacks. It also does so for a
+    /// delayed message: the queue of a deleted exchange stays in its shard for a while, and would confirm the message.
+    pub(crate) async fn destinations(
+        &self,
+        message: &Message,
+        partition: Option<u32>,
+    ) -> Result<Destinations, Refusal> {
+        match self.route(message, partition).await {
+            Ok((found, has_missed)) if !has_missed && !found.queues.is_empty() && found.delayed.is_empty() => {
+                return Ok(found);
+            }
+            Ok(_) | Err(Refusal::NotFound { .. } | Refusal::NoPartition { .. }) => {}
+            Err(refusal) => return Err(refusal),
+        }
+        self.learn().await?;
+        Box::pin(self.require_built_in(&message.exchange)).await?;
+        Ok(self.route(message, partition).await?.0)
+    }
+
+    /// Catches up, where this node has not since it heard of the client: many messages that nobody wants come together.
+    async fn learn(&self) -> Result<(), Refusal> {
+        #[cfg(feature = "simulation")]
+        if ferrymq_replication::simulation::Flaw::UnroutableByOwnCopy.is_set() {
+            return Ok(());
+        }
+        let heard = self.heard.load(Ordering::Acquire);
+        if heard == 0 || self.learnt.load(Ordering::Acquire) != heard {
+            self.node.catalogue.catch_up().await?;
+            self.learnt.store(heard, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Returns the destinations as far as this node knows, and whether the walk has missed something.
+    async fn route(&self, message: &Message, partition: Option<u32>) -> Result<(Destinations, bool), Refusal> {
+        let (host, reader) = (self.host.as_str(), self.node.local.settings.header_reader);
+        let (routing, users) = self.node.catalogue.read(|catalogue| {
+            (catalogue.route_message(host, message, partition, &self.turn, reader), catalogue.users_version())
+        })?;
+        if self.access.to_publish(&self.node, users, &message.exchange)? {
+            self.may_write_keys(message).await?;
+        }
+        let routed = match routing {
+            Routing::Plain(routed) => routed,
+            // Boxed, so that the future of a plain publish does not grow.
+            Routing::Walk(walk) => return Box::pin(finish_walk_with_misses(&self.node.catalogue, walk)).await,
+        };
+        let names = || (message.exchange.to_string(), self.host.to_string());
+        match routed {
+            Routed::To(queues) => {
+                let queues = find_queues(queues, message.routing_key.as_str()).await;
+                let queues = queues.ok_or_else(|| unavailable("the broker is stopping"))?;
+                Ok((Destinations { queues, delayed: Vec::new() }, false))
+            }
+            Routed::NoExchange => {
+                let (name, virtual_host) = names();
+                Err(Refusal::NotFound { kind: Kind::Exchange, name, virtual_host })
+            }
+            Routed::Internal => {
+                let reason = format!("cannot publish to internal exchange '{}' in vhost '{host}'", message.exchange);
+                Err(Refusal::Forbidden { reason })
+            }
+            Routed::NoPartition { partitions } => {
+                let ((name, virtual_host), partition) = (names(), partition.unwrap_or_default());
+                Err(Refusal::NoPartition { name, virtual_host, partition, partitions })
+            }
+        }
+    }
+
+    /// Checks the routing key, CC and BCC against the user's topic permissions.
+    async fn may_write_keys(&self, message: &Message) -> Result<(), Refusal> {
+        self.access.to_topic(&self.node, Permission::Write, &message.exchange, &message.routing_key)?;
+        let Some(annotations) = &message.annotations else { return Ok(()) };
+        for key in annotations.cc.iter().chain(&annotations.bcc) {
+            // There may be thousands of keys, and a pattern may backtrack.
+            yield_now().await;
+            self.access.to_topic(&self.node, Permission::Write, &message.exchange, key)?;
+        }
+        Ok(())
+    }
+}
