@@ -7,7 +7,7 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_catalogue::{Command, NodeRecord, rights::Pattern};
-use ferrymq_queue::Request;
+use ferrymq_queue::{ClusterTag, CommandResult, Numbers, QueueId, Request, TransactionId, TransactionState};
 use ferrymq_replication::{Applied, Machine as _, StateReader};
 use ferrymq_wire::Write as _;
 use serde::{Serialize, de::DeserializeOwned};
@@ -154,9 +154,16 @@ fn said(mut input: &[u8]) -> BytesMut {
 pub fn said_by_nodes() -> Vec<Vec<u8>> {
     let request = Request { node: 2, session: 1, sequence: 7, commands: Bytes::from_static(b"commands") };
     let notice = Notice::Missed { shard: 3, run: 1, sequence: 7, queues: Vec::new() };
+    let id = TransactionId { cluster: ClusterTag::of("ships"), node: 2, run: 1, number: 5 };
+    let results = vec![
+        CommandResult::Full { queue: QueueId::MIN, ordinals: Numbers::of(&[0, 2]) },
+        CommandResult::Transaction { id, state: TransactionState::Prepared { entry: 9 } },
+    ];
+    let answered = Notice::Answered { shard: 3, run: 1, sequence: 8, missed: Vec::new(), results };
     let calls =
         [Call::Count { shard: 3, queues: vec![7], for_client: true }, Call::Report].map(|call| (1, encode(&call)));
-    let tells = [Tell::Submit { shard: 3, request }, Tell::Notice(notice)].map(|tell| (2, tell.encode()));
+    let tells = [Tell::Submit { shard: 3, request }, Tell::Notice(notice), Tell::Notice(answered)]
+        .map(|tell| (2, tell.encode()));
     // The group and what kind of request it is come before it.
     let to_replica = |message: Bytes| (0, [&[3, 0, 0, 0, 1][..], &message[..]].concat().into());
     let to_replicas = ferrymq_replication::fuzz::messages().into_iter().map(to_replica);
@@ -200,17 +207,25 @@ fn is_restored(machine: &CatalogueMachine) {
     assert_eq!(again.saved(), saved);
 }
 
-/// Commands that a version wrote, and its snapshot after them.
+/// Returns the commands that a version wrote and its snapshot after them: before level 9, and with it.
 #[must_use]
-pub fn recorded_catalogue() -> (Vec<Vec<u8>>, Vec<u8>) {
-    let log = include_str!("../state/catalogue/recorded/0.1.0.log");
-    (
-        log.lines().map(from_hex).collect(),
-        from_hex(include_str!("../state/catalogue/recorded/0.1.0.snapshot").trim_end()),
-    )
+pub fn recorded_catalogues() -> [(Vec<Vec<u8>>, Vec<u8>); 2] {
+    let recorded = [
+        (
+            include_str!("../state/catalogue/recorded/0.1.0.log"),
+            include_str!("../state/catalogue/recorded/0.1.0.snapshot"),
+        ),
+        (
+            include_str!("../state/catalogue/recorded/0.1.0-level-9.log"),
+            include_str!("../state/catalogue/recorded/0.1.0-level-9.snapshot"),
+        ),
+    ];
+    recorded.map(|(log, snapshot)| (log.lines().map(from_hex).collect(), from_hex(snapshot)))
 }
 
-fn from_hex(hex: &str) -> Vec<u8> {
+/// Returns the bytes of a recorded line.
+#[must_use]
+pub fn from_hex(hex: &str) -> Vec<u8> {
     let digits: Vec<u8> = hex.chars().filter_map(|digit| Some(digit.to_digit(16)? as u8)).collect();
     digits.chunks_exact(2).map(|byte| byte[0] << 4 | byte[1]).collect()
 }
@@ -241,8 +256,9 @@ mod tests {
 
     #[test]
     fn what_was_recorded_is_a_catalogue() {
-        let (log, snapshot) = recorded_catalogue();
-        catalogue(log.iter().map(Vec::as_slice));
-        assert!(CatalogueMachine::new().0.restore(&mut StateReader::of(snapshot.into())).is_ok());
+        for (log, snapshot) in recorded_catalogues() {
+            catalogue(log.iter().map(Vec::as_slice));
+            assert!(CatalogueMachine::new().0.restore(&mut StateReader::of(snapshot.into())).is_ok());
+        }
     }
 }

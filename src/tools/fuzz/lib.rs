@@ -82,7 +82,7 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "queue-commands",
-        holds: "a live message is found in its entry, also once that was compacted or the queue restored",
+        holds: "a live, prepared or routed message is found in its entry, also once that was compacted or the queue restored",
         run: queues::commands,
         seeds: queues::logs,
         memory: (16 << 10, 16),
@@ -172,25 +172,34 @@ impl Target {
     }
 }
 
-/// Pieces of an input, each behind a byte that says how long it is; 255 is all that is left.
+/// In the place of a piece's length: two bytes follow that have it.
+const LONG: u8 = 254;
+
+/// Pieces of an input, each behind a byte that says how long it is, or [`LONG`]; 255 is all that is left.
 fn parts(mut input: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     while let [length, rest @ ..] = input {
-        let length = if *length == u8::MAX { rest.len() } else { rest.len().min((*length).into()) };
-        let (part, after) = rest.split_at(length);
+        let (length, rest) = match (*length, rest) {
+            (u8::MAX, _) => (rest.len(), rest),
+            (LONG, [low, high, rest @ ..]) => (u16::from_le_bytes([*low, *high]).into(), rest),
+            (length, _) => (length.into(), rest),
+        };
+        let (part, after) = rest.split_at(length.min(rest.len()));
         parts.push(part);
         input = after;
     }
     parts
 }
 
-/// The input that has these pieces. Only the last may have more than 254 bytes.
+/// The input that has these pieces. Only the last may have more than 65,535 bytes.
 fn of_parts(parts: &[Vec<u8>]) -> Vec<u8> {
     let mut input = Vec::new();
     for (left, part) in (0..parts.len()).rev().zip(parts) {
-        let short = u8::try_from(part.len()).ok().filter(|length| *length < u8::MAX);
-        let length = if left == 0 { Some(u8::MAX) } else { short };
-        input.push(length.expect("a piece that others follow is short"));
+        let length = if left == 0 { u8::MAX } else { u8::try_from(part.len()).unwrap_or(LONG).min(LONG) };
+        input.push(length);
+        if length == LONG {
+            input.extend(u16::try_from(part.len()).expect("a piece that others follow is short").to_le_bytes());
+        }
         input.extend_from_slice(part);
     }
     input
@@ -232,7 +241,7 @@ mod tests {
 
     #[test]
     fn pieces_are_divided_as_they_were_put_together() {
-        let pieces = [vec![], vec![7; 254], vec![1, 2], vec![9; 300]];
+        let pieces = [vec![], vec![6; 253], vec![7; 254], vec![8; 600], vec![1, 2], vec![9; 300]];
         assert_eq!(parts(&of_parts(&pieces)), pieces.each_ref().map(Vec::as_slice));
         assert_eq!(parts(&[9, 1, 2]), [[1, 2]]);
     }

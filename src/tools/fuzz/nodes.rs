@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::{of_parts, parts, paused};
 
 /// The most commands of one input: each may place all shards anew.
-const MOST_COMMANDS: usize = 64;
+const MOST_COMMANDS: usize = 80;
 
 /// A connection from another node, and what it asks and tells there.
 pub(crate) fn links(input: &[u8]) {
@@ -36,6 +36,6 @@ pub(crate) fn catalogue(input: &[u8]) {
 }
 
 pub(crate) fn recorded() -> Vec<Vec<u8>> {
-    let (log, snapshot) = ferrymq_broker::fuzz::recorded_catalogue();
-    vec![of_parts(&log), [&[0][..], &snapshot].concat()]
+    let recorded = ferrymq_broker::fuzz::recorded_catalogues().into_iter();
+    recorded.flat_map(|(log, snapshot)| [of_parts(&log), [&[0][..], &snapshot].concat()]).collect()
 }

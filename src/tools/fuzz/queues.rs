@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, path::Path};
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_broker::fuzz::from_hex;
 use ferrymq_core::{ExchangeKind, ExchangeName, MAX_NAME_BYTES, Message, Properties, RoutingKey};
 use ferrymq_journal::Disk as _;
 use ferrymq_queue::{
@@ -16,6 +17,12 @@ use crate::{of_parts, of_texts, parts};
 
 /// The first queue of all.
 const QUEUE: QueueId = QueueId::MIN;
+/// A log with every command of level 9. Each line ends with an entry of one request.
+const LEVEL_9: &str = include_str!("../../state/queue/tests/recorded/level-9.log");
+/// The term of that log, the time of its first entry, and the time between two: its commands depend on these.
+const TERM: u64 = 3;
+const TIME: u64 = 1_700_000_000_010;
+const TICK: u64 = 10;
 
 /// A shard's log, an entry a part. Where the first byte of one is 0, the rest is the entry; else it is the commands of the next
 /// request. What is live must be found in its entry, also once that was written again, and by who begins from the saved state.
@@ -38,6 +45,8 @@ pub(crate) fn commands(input: &[u8]) {
     assert_eq!(messages(&machine, &compacted), live, "a message is another one once its entry was written again");
     let restored = restored(&machine);
     assert_eq!(messages(&restored, &log), live, "a message is another one once the state was restored");
+    let moving = in_transit(&machine, &log);
+    assert_eq!(in_transit(&restored, &compacted), moving, "a prepared or routed message has changed");
     assert_eq!(saved(&restored), saved(&self::restored(&restored)));
 }
 
@@ -64,7 +73,12 @@ pub(crate) fn logs() -> Vec<Vec<u8>> {
         write(&mut commands);
         commands.take().to_vec()
     });
-    vec![of_parts(&written), of_parts(&written[..5])]
+    let head = request(1, 1, Bytes::new()).len();
+    let entries = LEVEL_9.lines().filter_map(|line| line.rsplit(' ').next());
+    let recorded: Vec<Vec<u8>> = entries.map(|entry| from_hex(entry).split_off(head)).collect();
+    // Each ends in another state: with letters that are scheduled or routed, with locks, with a decision.
+    let beginnings = (1..=recorded.len()).map(|length| of_parts(&recorded[..length]));
+    [of_parts(&written), of_parts(&written[..5])].into_iter().chain(beginnings).collect()
 }
 
 /// A snapshot's file with the state of a shard, as it lies on the disk behind its checksum. It must be the same once it was
@@ -82,17 +96,22 @@ pub(crate) fn snapshot(input: &[u8]) {
         let first = queue.first();
         let found = queue.places_from(first, 10, 1000);
         assert!(found.iter().all(|(number, place)| queue.place(*number) == Some(*place)));
-        assert!(queue.at_time(1_000) >= first && queue.last_run() >= first);
-        assert!(queue.surplus(1_000, Some(1_000), Some(0), usize::MAX).is_none_or(|(upto, _)| upto <= queue.last()));
+        assert!(queue.at_time(TIME) >= first && queue.last_run() >= first);
+        assert!(queue.surplus(TIME, Some(TIME), Some(0), usize::MAX).is_none_or(|(upto, _)| upto <= queue.last()));
         last = queue.entries_from(0).map(|(entry, _)| entry).fold(last, u64::max);
     }
     let _ = machine.needed_bytes();
     let queue = machine.queues().next().map_or(QUEUE, |(id, _)| id);
     let first = machine.queue(queue).map_or(1, |queue| queue.first());
     let mut commands = CommandWriter::default();
+    machine.prepared().for_each(|(id, _)| commands.decide(id, &[], &[]));
+    machine.flows().filter_map(|flow| machine.pending(flow)).for_each(|batch| commands.complete(batch.gone()));
     commands.accept(queue, &[first]);
+    commands.discard(queue, &[first.saturating_add(1)]);
     commands.purge(queue, first.saturating_add(9), &[]);
-    commands.trim(queue, u64::MAX);
+    // With rules a trim goes through its messages as a purge does, and a snapshot may claim billions.
+    let has_rules = machine.queue(queue).is_some_and(|queue| queue.has_rules());
+    commands.trim(queue, if has_rules { first.saturating_add(99) } else { u64::MAX });
     // Another entry than those that there are: each is applied once.
     if let Some(next) = last.checked_add(1) {
         apply(&mut machine, next, request(u64::MAX, 1, commands.take()));
@@ -119,8 +138,11 @@ fn request(session: u64, sequence: u64, commands: Bytes) -> Bytes {
 }
 
 fn apply(machine: &mut ShardMachine, entry: u64, bytes: Bytes) {
-    let answer =
-        machine.apply(EntryMetadata { entry, term: 4, time: 1_000 + entry % 7 }, bytes, &mut Effects::default());
+    let answer = machine.apply(
+        EntryMetadata { entry, term: TERM, time: TIME + entry % 11 * TICK },
+        bytes,
+        &mut Effects::default(),
+    );
     decode_outcomes(answer).expect("whoever asked can read the answer");
 }
 
@@ -142,6 +164,23 @@ fn messages(machine: &ShardMachine, log: &[Bytes]) -> Vec<(QueueId, u64, Bytes)>
         }
     }
     messages
+}
+
+/// Returns the commands that would carry the prepared and the routed messages on.
+fn in_transit(machine: &ShardMachine, log: &[Bytes]) -> Bytes {
+    let entries: Vec<OpenedEntry> = (0..).zip(log).map(|(at, entry)| machine.open(at, entry.clone())).collect();
+    let mut commands = CommandWriter::default();
+    for (id, prepared) in machine.prepared() {
+        let publishes = entries.get(prepared.entry as usize).and_then(|entry| entry.prepared(id));
+        commands.decide(id, &[], publishes.expect("a prepared transaction is in its entry"));
+    }
+    for mut batch in machine.flows().filter_map(|flow| machine.pending(flow)) {
+        (0..).zip(&entries).for_each(|(at, entry)| batch.supply(at, entry));
+        if let Some(shipment) = batch.ship() {
+            commands.forward(&shipment);
+        }
+    }
+    commands.take()
 }
 
 fn saved(machine: &ShardMachine) -> Bytes {
@@ -218,4 +257,20 @@ pub(crate) fn bindings() -> Vec<Vec<u8>> {
         of_texts(&["stock.usd.nyse", "stock.*.nyse", "stock.#", "#", "*.*", "stock.usd.nyse", "#.nyse", "#.usd.#"]),
         of_texts(&["a.a.a.b", "#.a.#.a.#", "*.#.b", "#.*.#", "a.#.#.b", "", "#.a"]),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seeds_lead_to_routed_letters_and_to_prepared_transactions() {
+        let (mut machine, mut flows, mut prepared) = (ShardMachine::default(), 0, 0);
+        for (at, commands) in (0..).zip(parts(&logs().pop().unwrap())) {
+            apply(&mut machine, at, request(1, at + 1, Bytes::copy_from_slice(commands)));
+            flows += machine.flows().count();
+            prepared += machine.prepared().count();
+        }
+        assert!(flows > 0 && prepared > 0, "{flows} flows, {prepared} prepared");
+    }
 }
