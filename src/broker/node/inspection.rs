@@ -9,7 +9,7 @@ use super::Node;
 use crate::{metadata::CATALOGUE_GROUP, shard::ShardState};
 
 /// A replica, as a simulation sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ReplicaState {
     /// The shard; 0 is the catalogue.
     pub shard: u32,
@@ -21,6 +21,24 @@ pub struct ReplicaState {
     pub leading: bool,
     /// It stopped for good.
     pub failed: bool,
+    /// Messages that transactions have locked.
+    pub locked: usize,
+    /// Transactions that wait for their decision.
+    pub prepared: usize,
+    /// Decisions that it keeps as their home.
+    pub decided: usize,
+    /// Queues with dead letters or delayed messages that are not routed yet.
+    pub scheduled: usize,
+    /// Messages that have left their queues and are not known to have arrived.
+    pub outbound: u64,
+}
+
+impl ReplicaState {
+    /// Whether nothing is locked, undecided or on its way to another queue.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        (self.locked, self.prepared, self.decided, self.scheduled, self.outbound) == (0, 0, 0, 0, 0)
+    }
 }
 
 impl Node {
@@ -30,7 +48,7 @@ impl Node {
         let catalogue = self.parts().catalogue.replica.get().map(|open| state_of(CATALOGUE_GROUP, &open.group));
         let shards = self.parts().replicas.all();
         let mut states: Vec<ReplicaState> =
-            shards.iter().map(|(shard, replica)| state_of(*shard, &replica.group)).chain(catalogue).collect();
+            shards.iter().map(|(shard, replica)| state_of_shard(*shard, &replica.group)).chain(catalogue).collect();
         states.sort_unstable_by_key(|state| state.shard);
         states
     }
@@ -85,6 +103,20 @@ fn lacking(shard: u32, group: &Group<ShardState>) -> Option<String> {
     Some(format!("message {number} of queue {queue}, in entry {} of shard {shard}", place.entry))
 }
 
+fn state_of_shard(shard: u32, group: &Group<ShardState>) -> ReplicaState {
+    let of_group = state_of(shard, group);
+    let state = group.machine();
+    let machine = state.machine();
+    ReplicaState {
+        locked: machine.queues().map(|(_, queue)| queue.locked().count()).sum(),
+        prepared: machine.prepared().count(),
+        decided: machine.committed().count(),
+        scheduled: machine.scheduled().count(),
+        outbound: machine.outbound(),
+        ..of_group
+    }
+}
+
 fn state_of<M: Machine>(shard: u32, group: &Group<M>) -> ReplicaState {
     let view = group.view();
     let mut digest = DefaultHasher::new();
@@ -92,5 +124,5 @@ fn state_of<M: Machine>(shard: u32, group: &Group<M>) -> ReplicaState {
     // One that cannot be written ends its node.
     in_memory(&*state).unwrap_or_default().hash(&mut digest);
     let (digest, leading) = (digest.finish(), view.leadership.leading);
-    ReplicaState { shard, applied: view.applied, digest, leading, failed: view.failed }
+    ReplicaState { shard, applied: view.applied, digest, leading, failed: view.failed, ..ReplicaState::default() }
 }

@@ -9,7 +9,10 @@ use ferrymq_broker::BackupState;
 use ferrymq_testkit::{Chance, Event};
 use tokio::time::{sleep, timeout};
 
-use crate::{clients::Clients, world::lock};
+use crate::{
+    clients::{Clients, Tokens},
+    world::lock,
+};
 
 /// Backups of a seed, at most: each writes the states of all shards.
 const MOST: u32 = 3;
@@ -21,6 +24,8 @@ pub(crate) struct Backup {
     pub(crate) name: String,
     /// So many events of the history were before it was asked for first.
     pub(crate) events_before: usize,
+    /// When that was, in milliseconds of the story.
+    pub(crate) began: u64,
 }
 
 /// The backups that are complete. Cheap to clone; the same ones.
@@ -28,17 +33,22 @@ pub(crate) struct Backup {
 pub(crate) struct Backups(Arc<Mutex<Vec<Backup>>>);
 
 impl Backups {
-    /// Has backups made, one after the other, from when something was confirmed to this queue until the clients stop.
-    pub(crate) async fn make(self, clients: Clients, queue: u32, mut chance: Chance) {
+    /// Has backups made, one after the other, from when something was confirmed to this queue, and tokens move where there
+    /// are any, until the clients stop.
+    pub(crate) async fn make(self, clients: Clients, tokens: Option<Tokens>, queue: u32, mut chance: Chance) {
         let is_confirmed =
             |(_, event): &(u64, Event)| matches!(event, Event::Confirmed { queue: of, .. } if *of == queue);
-        while !clients.is_to_stop() && !lock(&clients.history).events().iter().any(is_confirmed) {
+        let has_begun = || {
+            lock(&clients.history).events().iter().any(is_confirmed)
+                && tokens.as_ref().is_none_or(|tokens| lock(&tokens.ledger).has_commit_since(0))
+        };
+        while !clients.is_to_stop() && !has_begun() {
             sleep(Duration::from_millis(200)).await;
         }
         for number in 0..MOST {
             sleep(chance.millis(0, 4000)).await;
             let events_before = lock(&clients.history).events().len();
-            let backup = Backup { name: format!("backup-{number}"), events_before };
+            let backup = Backup { name: format!("backup-{number}"), events_before, began: clients.reach.now() };
             if !complete(&clients, &backup.name, &mut chance).await {
                 return;
             }

@@ -6,6 +6,7 @@ mod deserting;
 mod passing;
 mod purging;
 mod reading;
+mod tokens;
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +26,10 @@ use ferrymq_core::{
 use ferrymq_testkit::{Chance, Event, History, MessageId};
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::reading::{LOG, SHORT_LOG};
+pub(crate) use self::{
+    reading::{LOG, SHORT_LOG},
+    tokens::Tokens,
+};
 use crate::{
     front_end::{Ask, Connection},
     plan::Big,

@@ -12,6 +12,8 @@ pub struct Coverage {
     counts: BTreeMap<Fault, (u64, u64)>,
     /// Stand-ins for bases in the archives of runs that came to their end.
     pub(crate) stand_ins: u64,
+    /// What happened to tokens, and how often.
+    pub(crate) tokens: BTreeMap<String, u64>,
 }
 
 impl Coverage {
@@ -37,6 +39,9 @@ impl Coverage {
             count.1 += hit;
         }
         self.stand_ins += other.stand_ins;
+        for (what, count) in &other.tokens {
+            *self.tokens.entry(what.clone()).or_default() += count;
+        }
     }
 
     /// How often a kind was thrown, and how often it hit something.
@@ -45,13 +50,15 @@ impl Coverage {
         self.counts.get(&fault).copied().unwrap_or_default()
     }
 
-    /// A line for each kind, and one for stand-ins.
+    /// A line for each kind, one for stand-ins, and those of tokens.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let line = |fault: &Fault| {
             let (thrown, hit) = self.of(*fault);
             format!("{:<20} thrown {thrown:>6}, hit something {hit:>6}", format!("{fault:?}"))
         };
-        Fault::ALL.iter().map(line).chain([format!("stand-ins for bases in archives: {}", self.stand_ins)]).collect()
+        let stand_ins = format!("stand-ins for bases in archives: {}", self.stand_ins);
+        let tokens = self.tokens.iter().map(|(what, count)| format!("tokens, {what}: {count}"));
+        Fault::ALL.iter().map(line).chain([stand_ins]).chain(tokens).collect()
     }
 }

@@ -4,8 +4,9 @@ use std::net::Ipv4Addr;
 
 use ferrymq_broker::Node;
 use ferrymq_core::{
-    BindingDeclaration, Broker as _, ConsumerId, DeliveryId, Event, EventReceiver, Gotten, Identity, Message,
-    Published, QueueDeclaration, QueueName, Refusal, Session, Settlement, Subscription, Tag, VirtualHostName, events,
+    BindingDeclaration, Broker as _, Committed, ConsumerId, DeliveryId, Event, EventReceiver, ExchangeDeclaration,
+    Gotten, Identity, Message, Published, QueueDeclaration, QueueName, Refusal, Session, Settlement, Subscription, Tag,
+    Transaction, VirtualHostName, events,
 };
 use ferrymq_replication::simulation::Process;
 use tokio::{
@@ -19,6 +20,9 @@ pub(crate) const USER: &str = "simulated";
 /// What a client asks for. Done in order.
 pub(crate) enum Ask {
     Declare(QueueDeclaration, oneshot::Sender<bool>),
+    DeclareExchange(ExchangeDeclaration, oneshot::Sender<bool>),
+    /// The commit is dropped when its client stops waiting.
+    Commit(Transaction, oneshot::Sender<Result<Committed, Refusal>>),
     Publish(Message, Tag),
     /// Publishes, and tells whether a queue wanted it; nothing where it was refused.
     Route(Message, Tag, oneshot::Sender<Option<bool>>),
@@ -96,6 +100,17 @@ async fn serve(session: ferrymq_broker::Session, mut asked: mpsc::UnboundedRecei
         match ask {
             Ask::Declare(queue, answer) => {
                 let _ = answer.send(session.declare_queue(queue).await.is_ok());
+            }
+            Ask::DeclareExchange(exchange, answer) => {
+                let _ = answer.send(session.declare_exchange(exchange).await.is_ok());
+            }
+            Ask::Commit(transaction, mut answer) => {
+                let outcome = tokio::select! {
+                    biased;
+                    outcome = session.commit(transaction) => outcome,
+                    () = answer.closed() => continue,
+                };
+                let _ = answer.send(outcome);
             }
             Ask::Publish(message, tag) => {
                 if session.publish(message, None, Some(tag)).await.is_err() {

@@ -18,6 +18,7 @@
 //! | `removing.rs` | a broker that is taken out while it runs |
 //! | `disk.rs`, `network.rs`, `pipe.rs` | disks and links between the brokers and the simulation |
 //! | `clients.rs`, `front_end.rs` | programs that publish and consume |
+//! | `clients/tokens.rs`, `audit.rs` | tokens that move by transactions, dead letters and delays, and where they are at the end |
 //! | `store.rs`, `backups.rs`, `restoring.rs` | an archive, backups in it, and a cluster that is made of it |
 //! | `reach.rs` | whose deliveries are promised to stay with them |
 //! | `served.rs` | which consumers get something |
@@ -26,6 +27,7 @@
 //! Invariant: two runs of a seed are the same, to the last byte on every link. Time is tokio's, paused: it goes on when
 //! nothing else can. What is random follows from the seed (`follow_seed` of the testkit).
 
+mod audit;
 mod backups;
 mod broker;
 mod clients;
@@ -51,6 +53,7 @@ pub use coverage::Coverage;
 pub use faults::Fault;
 pub use ferrymq_replication::simulation::Flaw;
 pub(crate) use network::Links;
+pub use plan::has_tokens;
 pub use schedule::{Outcome, simulate};
 pub(crate) use story::Story;
 

@@ -6,15 +6,12 @@
 use std::{
     collections::BTreeMap,
     process::{Command, ExitCode},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use clap::Parser;
-use ferrymq_simulation::{Coverage, Flaw, Outcome, simulate};
+use ferrymq_simulation::{Coverage, Flaw, Outcome, has_tokens, simulate};
 use ferrymq_testkit::Progress;
 
 /// A seed takes a second or two. One that takes this long goes round in circles, and its process ends.
@@ -38,6 +35,9 @@ struct Arguments {
     /// Go on after a seed that fails
     #[arg(long)]
     keep_going: bool,
+    /// Skip the seeds in which no tokens move by transactions, dead letters and delays
+    #[arg(long)]
+    tokens: bool,
     /// Break a promise on purpose, to see it noticed
     #[arg(long, value_parser = flaw)]
     flaw: Option<Flaw>,
@@ -120,16 +120,14 @@ struct Sum {
 
 fn many(arguments: &Arguments) -> ExitCode {
     let threads = arguments.threads.or_else(|| std::thread::available_parallelism().ok().map(Into::into)).unwrap_or(1);
-    let (next, end) = (AtomicU64::new(arguments.first), arguments.first.saturating_add(arguments.seeds));
+    let seeds = (arguments.first..u64::MAX).filter(|seed| !arguments.tokens || has_tokens(*seed, arguments.flaw));
+    let seeds = Mutex::new(seeds.take(usize::try_from(arguments.seeds).unwrap_or(usize::MAX)));
     let sum = Mutex::new(Sum::new(arguments.seeds));
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end {
-                        return;
-                    }
+                    let Some(seed) = seeds.lock().unwrap_or_else(PoisonError::into_inner).next() else { return };
                     let outcome = apart(seed, arguments.flaw);
                     let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
                     sum.add(seed, outcome);

@@ -55,6 +55,14 @@ pub(crate) struct Plan {
     pub(crate) extra: Option<Extra>,
     /// It has an archive, and the logs cannot wait for the bases that end their gaps.
     pub(crate) outruns_bases: bool,
+    /// Tokens move by transactions, dead letters and delays, so the cluster is raised to level 9.
+    pub(crate) has_tokens: bool,
+}
+
+/// Whether tokens move in this seed: by transactions, dead letters and delays.
+#[must_use]
+pub fn has_tokens(seed: u64, flaw: Option<Flaw>) -> bool {
+    Plan::new(&mut Chance::new(seed), flaw).has_tokens
 }
 
 impl Plan {
@@ -82,12 +90,17 @@ impl Plan {
         let brokers = if extra == Some(Extra::Removal) { brokers.max(4) } else { brokers };
         // No flaw shows by it, and some want backups that are complete.
         let outruns_bases = flaw.is_none() && extra.is_some_and(Extra::has_archive) && chance.one_in(2);
-        Self { brokers, extra, outruns_bases }
+        let has_tokens = match flaw {
+            Some(flaw) => matches!(flaw, Flaw::ForgetDecision | Flaw::ForgetResult | Flaw::RouteTwice),
+            // The choice uses up no number, so it changes nothing else of a seed.
+            None => extra.is_none_or(Extra::goes_with_tokens) && chance.clone().branch(2).one_in(2),
+        };
+        Self { brokers, extra, outruns_bases, has_tokens }
     }
 
     /// So many brokers, and nothing beside what all seeds have.
     pub(crate) fn plain(brokers: u32) -> Self {
-        Self { brokers, extra: None, outruns_bases: false }
+        Self { brokers, extra: None, outruns_bases: false, has_tokens: false }
     }
 
     /// Bytes of the log that a broker keeps for the archive at most.
@@ -126,6 +139,11 @@ impl Plan {
 impl Extra {
     pub(crate) fn has_archive(self) -> bool {
         matches!(self, Self::Archive | Self::Backups)
+    }
+
+    /// Whether it changes what happens to the cluster, and is no workload of its own.
+    fn goes_with_tokens(self) -> bool {
+        self.has_archive() || matches!(self, Self::SlowLinks | Self::EightBrokers | Self::Removal)
     }
 
     /// What a promise that is broken on purpose shows with, where it takes anything for that.

@@ -33,7 +33,7 @@ pub(crate) async fn restored(
     queue: u32,
     chance: &mut Chance,
 ) -> Result<(World, Clients), Failure> {
-    let (target, events_before) = if let Some(Backup { name, events_before }) = backup {
+    let (target, events_before) = if let Some(Backup { name, events_before, .. }) = backup {
         world.story.tell(format_args!("{name} is restored"));
         (RestoreTarget::Backup(name), events_before)
     } else {

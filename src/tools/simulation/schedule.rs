@@ -14,8 +14,9 @@ use tokio::{
 
 use crate::{
     Coverage, Failure, Fault, Story,
+    audit::{audit, until_at_rest, until_committed},
     backups::Backups,
-    clients::{Clients, LOG, SHORT_LOG},
+    clients::{Clients, LOG, SHORT_LOG, Tokens},
     plan::{Extra, Plan},
     reach::Reach,
     restoring::restored,
@@ -165,7 +166,13 @@ async fn run(
         programs.spawn(clients.clone().read(log, chance.branch(50 + number)));
     }
     let published: Vec<u32> = all.iter().copied().chain(logs).collect();
-    for number in 0..2 {
+    let tokens = plan.has_tokens.then(|| Tokens::new(clients.clone(), story.clone()));
+    if let Some(tokens) = &tokens {
+        programs.spawn(tokens.clone().run(chance.branch(110)));
+    }
+    // Tokens take the place of one, so that their seeds take little longer.
+    let publishers = if plan.has_tokens { 1 } else { 2 };
+    for number in 0..publishers {
         programs.spawn(clients.clone().publish(published.clone(), chance.branch(10 + number)));
     }
     for (number, queue) in (0..).zip(ORDERED.into_iter().chain(SHARED).chain(SHARED)) {
@@ -173,12 +180,15 @@ async fn run(
     }
     let backups = Backups::default();
     if plan.extra == Some(Extra::Backups) {
-        programs.spawn(backups.clone().make(clients.clone(), WAITING, chance.branch(100)));
+        programs.spawn(backups.clone().make(clients.clone(), tokens.clone(), WAITING, chance.branch(100)));
     }
     break_things(&mut world, flaw, &mut chance, coverage).await?;
     clients.rest();
     heal(&mut world, coverage).await?;
     serve(&mut world, &clients).await?;
+    if let Some(tokens) = &tokens {
+        until_committed(&mut world, tokens).await?;
+    }
     clients.stop();
     let ended = async { while programs.join_next().await.is_some() {} };
     wait(&mut world, HEAL_WITHIN, "the clients did not end", ended).await?;
@@ -188,9 +198,21 @@ async fn run(
     if let Some(store) = world.store.clone() {
         // Where no backup is complete, all that is archived is restored.
         let backup = if plan.extra == Some(Extra::Backups) { backups.pick(&mut chance) } else { None };
+        let began = backup.as_ref().map(|backup| backup.began);
+        if plan.has_tokens {
+            // The archives of shards end at different moments, which loses nothing only while nothing moves.
+            until_at_rest(&mut world).await?;
+        }
         let (mut restored, clients) = restored(&mut world, (store, backup), history, WAITING, &mut chance).await?;
         drain(&mut restored, &clients, &mut chance, &[WAITING]).await?;
         check(&restored, &clients.history)?;
+        if let Some(tokens) = &tokens {
+            audit(&mut restored, &tokens.restored(clients), began, &mut chance).await?;
+        }
+    }
+    if let Some(tokens) = &tokens {
+        audit(&mut world, tokens, None, &mut chance).await?;
+        coverage.tokens = lock(&tokens.ledger).figures();
     }
     if has_logs {
         let read = clients.read_whole(LOG, &mut chance);
@@ -285,7 +307,8 @@ async fn pass(
     Ok(())
 }
 
-async fn wait<T>(
+/// Looks after the cluster until a future is ready, and fails with `what` where that takes too long.
+pub(crate) async fn wait<T>(
     world: &mut World,
     limit: Duration,
     what: &str,

@@ -56,6 +56,11 @@ impl Story {
         self.state().trace.finish()
     }
 
+    /// Returns when it began.
+    pub(crate) fn began(&self) -> Instant {
+        self.state().began
+    }
+
     /// Milliseconds since it began.
     #[must_use]
     pub(crate) fn now(&self) -> u64 {

@@ -60,7 +60,6 @@ pub(crate) struct World {
     pub(crate) store: Option<Store>,
     /// What it is made of, where that is what another one archived.
     origin: Option<(Store, RestoreTarget)>,
-    began: Instant,
 }
 
 impl World {
@@ -112,7 +111,6 @@ impl World {
             cut_after: None,
             store,
             origin,
-            began: Instant::now(),
         };
         (0..brokers).for_each(|ordinal| world.start(ordinal));
         while world.up().len() < world.brokers.len() {
@@ -139,7 +137,7 @@ impl World {
         let first = (0..).zip(&nodes).map(|(ordinal, (_, node))| FirstNode { ordinal, uuid: node.uuid(), zone: None });
         let user = FirstUser { name: USER.into(), password: USER.into(), loopback_only: false };
         let formation = Formation {
-            cluster_id: "simulated".into(),
+            cluster_id: if self.origin.is_some() { "restored" } else { "simulated" }.into(),
             nodes: first.collect(),
             default_mirrors: 3,
             users: vec![user],
@@ -183,7 +181,7 @@ impl World {
 
     /// Starts a broker on what its disk has.
     pub(crate) fn start(&mut self, ordinal: u32) {
-        let (links, began, segment_bytes) = (self.links.clone(), self.began, self.plan.segment_bytes());
+        let (links, began, segment_bytes) = (self.links.clone(), self.story.began(), self.plan.segment_bytes());
         let archiving = self.store.as_ref().map(|store| store.archiving(self.plan.most_held_bytes()));
         let restore_from = self.origin.as_ref().map(|(store, _)| store.opener());
         let clock = self.broker(ordinal).clock;

@@ -8,7 +8,7 @@ use crate::project::Project;
 /// Which seeds.
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// What `ferrymq-simulate` is told: `--seeds N`, `--first SEED`, `--seed SEED`, `--keep-going`, `--flaw NAME`
+    /// What `ferrymq-simulate` is told: `--seeds N`, `--first SEED`, `--seed SEED`, `--keep-going`, `--tokens`, `--flaw NAME`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }

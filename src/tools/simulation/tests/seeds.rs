@@ -4,7 +4,7 @@
 
 use std::process::{Command, Output};
 
-use ferrymq_simulation::Flaw;
+use ferrymq_simulation::{Flaw, has_tokens};
 use ferrymq_testkit::first_fresh_seed;
 
 /// Seeds that every run goes through.
@@ -24,8 +24,10 @@ fn printed(output: &Output) -> String {
 
 #[test]
 fn a_seed_is_the_same_story_every_time() {
-    let [first, second] = [(); 2].map(|()| simulate(&["--seed", "4", "--json"]));
-    assert!(first.stdout == second.stdout, "{}\n{}", printed(&first), printed(&second));
+    for seed in [4, (5..u64::MAX).find(|seed| has_tokens(*seed, None)).unwrap()] {
+        let [first, second] = [(); 2].map(|()| simulate(&["--seed", &seed.to_string(), "--json"]));
+        assert!(first.stdout == second.stdout, "{}\n{}", printed(&first), printed(&second));
+    }
 }
 
 #[test]
@@ -36,6 +38,8 @@ fn every_promise_is_kept_whatever_fails() {
     println!("{text}");
     let stand_ins = text.lines().find_map(|line| line.strip_prefix("stand-ins for bases in archives: "));
     assert!(stand_ins.is_some_and(|count| count != "0"), "no log outran its base: {text}");
+    let tokens: Vec<&str> = text.lines().filter(|line| line.starts_with("tokens, ")).collect();
+    assert!(!tokens.is_empty() && !tokens.iter().any(|line| line.ends_with(": 0")), "tokens missed a way: {text}");
 }
 
 #[test]

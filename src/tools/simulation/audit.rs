@@ -1,0 +1,91 @@
+//! The end of a seed with tokens: transactions commit again, the cluster comes to rest, and each token is in one place.
+
+use std::time::Duration;
+
+use ferrymq_testkit::Chance;
+use tokio::time::Instant;
+
+use crate::{
+    Failure,
+    clients::Tokens,
+    schedule::wait,
+    world::{LOOK, World, lock},
+};
+
+/// Each step ends within this time in a cluster that is whole.
+const WITHIN: Duration = Duration::from_secs(90);
+/// The time between two looks at all replicas. It is longer than any time to live.
+const QUIET: Duration = Duration::from_millis(500);
+
+/// Waits until a new transaction is committed.
+pub(crate) async fn until_committed(world: &mut World, tokens: &Tokens) -> Result<(), Failure> {
+    let since = world.story.now();
+    let committed = async {
+        while !lock(&tokens.ledger).has_commit_since(since) {
+            tokio::time::sleep(LOOK).await;
+        }
+    };
+    wait(world, WITHIN, "no transaction was committed after all was healed", committed).await
+}
+
+/// Waits until nothing is held, locked, undecided or on its way, at two looks in a row.
+pub(crate) async fn until_at_rest(world: &mut World) -> Result<(), Failure> {
+    let (until, mut was_at_rest) = (Instant::now() + WITHIN, false);
+    loop {
+        match unfinished(world) {
+            None if was_at_rest => return Ok(()),
+            Some(what) if Instant::now() > until => {
+                return Err(world.failure(format_args!("the cluster does not come to rest: {what}")));
+            }
+            what => was_at_rest = what.is_none(),
+        }
+        world.pass(QUIET).await?;
+    }
+}
+
+fn unfinished(world: &World) -> Option<String> {
+    world.ordinals_up().into_iter().find_map(|ordinal| {
+        let (_, node) = world.up_at(ordinal)?;
+        let held = node.statistics().queues.unacknowledged;
+        if held > 0 {
+            return Some(format!("broker {ordinal} counts {held} messages as held"));
+        }
+        let state = node.replica_states().into_iter().find(|state| !state.is_at_rest())?;
+        Some(format!("broker {ordinal} has {state:?}"))
+    })
+}
+
+/// Takes the inventory and checks the ledger. `backup` is when the backup was asked for that the cluster is restored from.
+pub(crate) async fn audit(
+    world: &mut World,
+    tokens: &Tokens,
+    backup: Option<u64>,
+    chance: &mut Chance,
+) -> Result<(), Failure> {
+    const LATE: &str = "the queues of tokens are not empty in time";
+    until_at_rest(world).await?;
+    let until = Instant::now() + WITHIN;
+    while !wait(world, WITHIN, LATE, tokens.take_inventory(chance)).await? {
+        if Instant::now() > until {
+            return Err(world.failure(LATE));
+        }
+        until_at_rest(world).await?;
+    }
+    // No queue refuses what is in the tail of a backup.
+    if backup.is_none() {
+        tokens.check_length();
+    }
+    if let Some(complaint) = tokens.clients.complaint() {
+        return Err(world.failure(complaint));
+    }
+    let ledger = lock(&tokens.ledger);
+    let found = backup.map_or_else(|| ledger.audit(), |began| ledger.audit_backup(began));
+    let Some((last, _)) = found.last() else {
+        world.story.tell("all tokens are accounted for");
+        return Ok(());
+    };
+    // In a backup, a token that is lost leaves the earlier ones uncovered that it was issued for.
+    ledger.story_of(*last).into_iter().for_each(|line| world.story.tell(line));
+    let shown: Vec<String> = found.iter().rev().take(5).map(|(token, what)| format!("token {token} {what}")).collect();
+    Err(world.failure(format_args!("{} promises broken: {}", found.len(), shown.join("; "))))
+}
