@@ -7,7 +7,7 @@ use std::{
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
-use ferrymq_core::{Delivery, Settlement};
+use ferrymq_core::{DeathReason, Delivery, Settlement};
 
 /// Lanes; where there are more threads, some share one.
 const LANES: usize = 16;
@@ -27,6 +27,11 @@ pub(crate) enum Count {
     Acknowledged,
     Requeued,
     Discarded,
+    DiedRejected,
+    DiedExpired,
+    DiedOfMaxLength,
+    DiedOfDeliveryLimit,
+    OutboundDropped,
     LoginsRefused,
     ElectionsWon,
 }
@@ -41,13 +46,24 @@ impl From<Settlement> for Count {
     }
 }
 
+impl From<DeathReason> for Count {
+    fn from(reason: DeathReason) -> Self {
+        match reason {
+            DeathReason::Rejected => Self::DiedRejected,
+            DeathReason::Expired => Self::DiedExpired,
+            DeathReason::MaxLength => Self::DiedOfMaxLength,
+            DeathReason::DeliveryLimit => Self::DiedOfDeliveryLimit,
+        }
+    }
+}
+
 /// The counters of a node, since it was started.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     lanes: [Lane; LANES],
 }
 
-/// Two cache lines, as some processors fetch them in pairs.
+/// Aligned to two cache lines, as some processors fetch them in pairs.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Lane([AtomicU64; COUNTS]);

@@ -64,9 +64,9 @@ mod shard;
 mod timeouts;
 
 pub use admin::{
-    Binding, LedShard, MessageCounts, Objects, QueueFigures, QueueInTopic, QueueTotals, QueueView, ShardCounts,
-    Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared, UserPermission,
-    UserRefusal, UserView,
+    Binding, DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueInTopic, QueueTotals, QueueView,
+    ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared,
+    UserPermission, UserRefusal, UserView,
 };
 pub use archiving::{
     ArchiveFigures, ArchiveOpener, Archiving, BackupState, BackupView, LAG_BOUNDS as ARCHIVE_LAG_BOUNDS, RestoreTarget,

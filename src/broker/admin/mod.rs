@@ -19,7 +19,9 @@ mod topics;
 mod users;
 
 pub(crate) use state::Admin;
-pub use statistics::{LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics};
+pub use statistics::{
+    DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics,
+};
 pub use topic_list::{TopicList, TopicPage};
 pub use topics::{Binding, QueueInTopic, QueueView, Topic, TopicLog, TopicRefusal, TopicView};
 pub use users::{User, UserDeclared, UserPermission, UserRefusal, UserView};

@@ -30,6 +30,8 @@ pub struct Statistics {
     pub consumers: u64,
     /// What it counted as messages passed.
     pub messages: MessageCounts,
+    /// Messages that died in the shards that it led.
+    pub deaths: DeathCounts,
     /// Logins that were refused.
     pub logins_refused: u64,
     /// Publishers wait, because this node or another one is short of something.
@@ -77,6 +79,21 @@ pub struct MessageCounts {
     pub discarded: u64,
 }
 
+/// Messages that died in queues with rules while a node led them, with or without a dead-letter exchange.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeathCounts {
+    /// A consumer rejected them.
+    pub rejected: u64,
+    /// Their time to live was over.
+    pub expired: u64,
+    /// Their queue was too long.
+    pub max_length: u64,
+    /// Too many of their deliveries failed.
+    pub delivery_limit: u64,
+    /// Dead letters and delayed messages that had no route, or whose target was full or deleted.
+    pub dropped: u64,
+}
+
 /// A node's replicas of shards. The catalogue counts only in `out_of_sync`, `unavailable` and `lag`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShardCounts {
@@ -111,6 +128,10 @@ pub struct QueueTotals {
     pub log_messages: u64,
     /// Their bytes.
     pub log_bytes: u64,
+    /// Messages that wait in delayed exchanges.
+    pub delayed: u64,
+    /// Dead letters and delayed messages on their way to other queues.
+    pub outbound: u64,
 }
 
 /// Shards and queues of a node, one by one.
@@ -173,6 +194,7 @@ impl Admin {
             sessions: self.sessions.all().len() as u64,
             consumers: self.shards.consumers().count(),
             messages: self.message_counts(),
+            deaths: self.death_counts(),
             logins_refused: self.shards.counters().total(Count::LoginsRefused),
             publishers_blocked: self.shards.blocked.borrow().is_some(),
             short_of_memory,
@@ -199,6 +221,17 @@ impl Admin {
             acknowledged: total(Count::Acknowledged),
             requeued: total(Count::Requeued),
             discarded: total(Count::Discarded),
+        }
+    }
+
+    fn death_counts(&self) -> DeathCounts {
+        let total = |what| self.shards.counters().total(what);
+        DeathCounts {
+            rejected: total(Count::DiedRejected),
+            expired: total(Count::DiedExpired),
+            max_length: total(Count::DiedOfMaxLength),
+            delivery_limit: total(Count::DiedOfDeliveryLimit),
+            dropped: total(Count::OutboundDropped),
         }
     }
 
@@ -245,9 +278,11 @@ impl Admin {
     fn queue_totals(&self) -> QueueTotals {
         let logs = self.catalogue.read(|catalogue| catalogue.logs.queues.keys().copied().collect::<HashSet<u64>>());
         let logs = logs.unwrap_or_default();
+        let internal: HashSet<u64> = self.catalogue.read(|it| it.internal_queues().collect()).unwrap_or_default();
+        let is_internal = |queue: QueueId| internal.contains(&queue.get());
         let mut totals = QueueTotals::default();
         for (_, replica) in self.replicas.all() {
-            replica.group.machine().add_to(&mut totals, |queue: QueueId| logs.contains(&queue.get()));
+            replica.group.machine().add_to(&mut totals, |queue: QueueId| logs.contains(&queue.get()), is_internal);
         }
         totals
     }

@@ -1,6 +1,7 @@
 //! Where a node is. Emptying a node: what is asked of it, and how it lets go of the shards that went elsewhere.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, PoisonError},
     time::Duration,
 };
@@ -60,11 +61,29 @@ impl Lifecycle {
         // Only where nothing else helps, as it raises the cluster's level.
         if matches!(outcome, Err(PlacementRefusal::Refused(_))) {
             self.catalogue.catch_up().await?;
-            if self.catalogue.read(|catalogue| !catalogue.unused_in_the_way_of(ordinal).is_empty())? {
+            let unused = self.catalogue.read(|catalogue| catalogue.unused_in_the_way_of(ordinal))?;
+            if !unused.is_empty() {
+                self.ensure_nothing_outbound(&unused).await?;
                 return self.place(Command::DrainWithoutUnused { ordinal }).await;
             }
         }
         outcome
+    }
+
+    /// Refuses unless the leaders of these shards say that they have no messages: dead letters outlive their deleted queues.
+    async fn ensure_nothing_outbound(&self, shards: &BTreeSet<u32>) -> Result<(), PlacementRefusal> {
+        if !self.catalogue.has_queue_rules() {
+            return Ok(());
+        }
+        let reports: Vec<_> = self.replicas.gather_reports().await.into_values().flat_map(|(led, _)| led).collect();
+        let messages = |shard: u32| reports.iter().filter(|it| it.shard == shard).map(|it| it.messages).max();
+        match shards.iter().find(|shard| messages(**shard) != Some(0)) {
+            Some(shard) => Err(PlacementRefusal::Unavailable(format!(
+                "shard {shard} has no queues and would be removed, but may still have dead letters on their way; wait until it \
+                 has a leader and their target queues have taken them"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Notes where a node is, and has shards spread by that.

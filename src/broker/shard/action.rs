@@ -5,10 +5,13 @@
 
 use std::sync::Arc;
 
-use ferrymq_queue::{ConsumerKey, QueueId};
+use ferrymq_queue::{ConsumerKey, Effects, QueueId};
 
 use super::{Handed, Replicas, ShardState};
-use crate::link::{Notice, Tell};
+use crate::{
+    counters::Count,
+    link::{Notice, Tell},
+};
 
 /// What a shard's leader has decided, and [`Replicas::carry_out`] does.
 pub(crate) enum Action {
@@ -16,6 +19,10 @@ pub(crate) enum Action {
     Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Handed },
     /// Cancel a consumer, as its queue is gone or belongs to another one.
     Cancel { to: ConsumerKey },
+    /// Look for outbound messages that are to be routed or sent.
+    Forward { shard: u32 },
+    /// Count messages for the metrics. Only leaders do, so each counts once in the cluster.
+    Count { what: Count, messages: u64 },
     /// Read entries of the log, and pass them to [`ShardState::read`].
     ReadEntries { shard: u32, term: u64, entries: Vec<u64> },
     /// Delete an auto-delete queue whose last consumer has left. Nobody begins to consume it in this term until that is decided.
@@ -24,6 +31,19 @@ pub(crate) enum Action {
 
 /// Takes a leader's actions: [`Replicas::carry_out`], or a test's closure.
 pub(crate) type Act = dyn Fn(Action) + Send + Sync;
+
+/// Acts on the deaths and the outbound messages of an entry that the leader has applied.
+pub(super) fn follow_outbound(shard: u32, effects: &Effects, act: &Act) {
+    for (&reason, &messages) in &effects.deaths {
+        act(Action::Count { what: reason.into(), messages });
+    }
+    if effects.dropped > 0 {
+        act(Action::Count { what: Count::OutboundDropped, messages: effects.dropped });
+    }
+    if effects.has_outbound {
+        act(Action::Forward { shard });
+    }
+}
 
 impl Replicas {
     /// Returns the empty state of a shard whose actions this node carries out. The state does not keep the node alive.
@@ -44,6 +64,8 @@ impl Replicas {
                 self.peers.send(to.node, Tell::Deliver { shard, term, to, queue, messages });
             }
             Action::Cancel { to } => self.peers.notify(to.node, Notice::Gone { consumer: to.consumer }),
+            Action::Forward { shard } => self.wake_forwarding(shard),
+            Action::Count { what, messages } => self.shards.counters().add(what, messages),
             Action::ReadEntries { shard, term, entries } => {
                 if let Some(replica) = self.get(shard) {
                     replica.read(&self.reader, term, entries);

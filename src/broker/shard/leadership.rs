@@ -54,6 +54,7 @@ impl Replicas {
         // Not by `Leads`, which leaves out shards that have not begun.
         self.shards.on_leader(shard, term, self.local.id());
         self.tell_all_leads();
+        self.wake_forwarding(shard);
         let weak = Arc::downgrade(self);
         self.local.spawn(async move {
             loop {

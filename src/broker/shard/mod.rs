@@ -19,6 +19,7 @@
 //! | `compaction.rs` | how the logs of all replicas are kept short, and their journal small |
 //! | `consuming.rs` | the leader attaches consumers, answers gets, and requeues what lost nodes held |
 //! | `deletion.rs` | the leader deletes a queue |
+//! | `forwarding.rs` | the leader forwards dead letters and delayed messages |
 //! | `leadership.rs` | this node announces the shards that it leads |
 //! | `log_answers.rs` | room for large answers to reads of logs from other nodes |
 //! | `log_requests.rs` | a replica answers reads of logs, and the leader trims them by their retention |
@@ -34,6 +35,7 @@ mod consuming;
 mod deletion;
 mod doubt;
 mod entry_cache;
+mod forwarding;
 mod in_turn;
 mod leader_state;
 mod leadership;

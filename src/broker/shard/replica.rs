@@ -13,12 +13,12 @@ use bytes::Bytes;
 use ferrymq_queue::{Location, QueueId};
 use ferrymq_replication::{DiskReader, Group, task};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, Notify},
     task::JoinSet,
     time::{Instant, timeout},
 };
 
-use super::{Batcher, Replicas, ShardState, in_turn::read_in_turn};
+use super::{Batcher, Replicas, ShardState, forwarding::forward, in_turn::read_in_turn};
 
 /// Bytes of entries at which no more are read ahead of consumers.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -30,6 +30,8 @@ const PAUSE_AFTER: Duration = Duration::from_secs(5);
 pub(crate) struct Replica {
     pub(crate) group: Arc<Group<ShardState>>,
     pub(crate) batcher: Arc<Batcher>,
+    /// Wakes the task that forwards outbound messages.
+    pub(super) outbound: Arc<Notify>,
     /// Held while the members are changed.
     pub(crate) reconfiguring: Mutex<()>,
     /// Held while the catalogue is told that the shard has begun: upkeep finds that again and again until it knows.
@@ -47,6 +49,8 @@ impl Replica {
     pub(crate) fn new(group: Arc<Group<ShardState>>, replicas: &Arc<Replicas>) -> Arc<Self> {
         let batcher = Arc::new(Batcher::default());
         let mut tasks = JoinSet::new();
+        let outbound = Arc::new(Notify::new());
+        tasks.spawn(task::bound(forward(group.id(), Arc::downgrade(replicas), outbound.clone())));
         tasks.spawn(task::bound({
             let (batcher, group) = (batcher.clone(), group.clone());
             let (catalogue, peers) = (replicas.catalogue.clone(), replicas.peers.clone());
@@ -62,6 +66,7 @@ impl Replica {
         Arc::new(Self {
             group,
             batcher,
+            outbound,
             reconfiguring: Mutex::default(),
             noting_begun: Mutex::default(),
             noting_restored: Mutex::default(),
@@ -162,7 +167,7 @@ impl Replica {
 ///
 /// `None` where the first cannot be read. The node ends by that, and its leader is to wait until then: the next one has these
 /// messages, and those behind them must not come first.
-fn read_ahead(
+pub(super) fn read_ahead(
     shard: u32,
     entries: Vec<u64>,
     command: impl Fn(u64) -> io::Result<Bytes>,

@@ -7,7 +7,7 @@ use std::{
 
 use ferrymq_replication::DiskReader;
 
-use super::{Replica, log_answers::LogAnswers};
+use super::{Replica, forwarding::Forwarding, log_answers::LogAnswers};
 use crate::{gateway::ShardClient, link::Peers, local::LocalNode, metadata::CatalogueClient};
 
 /// The replicas of shards on this node, and what it does for those that it leads.
@@ -19,6 +19,7 @@ pub(crate) struct Replicas {
     pub(crate) open: RwLock<HashMap<u32, Arc<Replica>>>,
     /// Shards that are not open here, and whose members have lately taken this node for one of them.
     pub(crate) counted_in: Mutex<BTreeSet<u32>>,
+    pub(super) forwarding: Forwarding,
     pub(crate) reader: DiskReader,
     pub(super) log_answers: LogAnswers,
     scrubbed: Mutex<ScrubFigures>,
@@ -52,6 +53,7 @@ impl Replicas {
             shards: shards.clone(),
             open: RwLock::default(),
             counted_in: Mutex::default(),
+            forwarding: Forwarding::new(),
             reader,
             log_answers: LogAnswers::default(),
             scrubbed: Mutex::default(),

@@ -25,7 +25,10 @@ impl Replicas {
             report(CATALOGUE_GROUP, open.group.cautious_view(), 0);
         }
         for (shard, replica) in self.all() {
-            let messages = replica.group.machine().machine().queues().map(|(_, queue)| queue.len()).sum();
+            let messages = {
+                let state = replica.group.machine();
+                state.machine().queues().map(|(_, queue)| queue.len()).sum::<u64>() + state.machine().outbound()
+            };
             report(shard, replica.group.cautious_view(), messages);
         }
         reports

@@ -18,7 +18,11 @@ use ferrymq_queue::{
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
-use super::{action::Act, leader_state::LeaderState, logs::Logs};
+use super::{
+    action::{Act, follow_outbound},
+    leader_state::LeaderState,
+    logs::Logs,
+};
 use crate::{
     admin::QueueTotals,
     gateway::Only,
@@ -371,9 +375,19 @@ impl ShardState {
     }
 
     /// Adds all queues, where this replica leads.
-    pub(crate) fn add_to(&self, totals: &mut QueueTotals, is_log: impl Fn(QueueId) -> bool) {
+    pub(crate) fn add_to(
+        &self,
+        totals: &mut QueueTotals,
+        is_log: impl Fn(QueueId) -> bool,
+        is_internal: impl Fn(QueueId) -> bool,
+    ) {
         let Some(lead) = &self.lead else { return };
+        totals.outbound += self.machine.outbound();
         for (id, queue) in self.machine.queues() {
+            if is_internal(id) {
+                totals.delayed += queue.len();
+                continue;
+            }
             if is_log(id) {
                 totals.logs += 1;
                 totals.log_messages += queue.len();
@@ -474,6 +488,7 @@ impl Machine for ShardState {
         }
         self.logs.follow(at.index, &command, &effects, &self.machine);
         if let Some(lead) = &mut self.lead {
+            follow_outbound(self.shard, &effects, &*self.act);
             lead.bodies.forget(&effects.freed);
             if self.machine.needs(at.index) {
                 // What an earlier leader wrote may have come over a link.

@@ -6,6 +6,7 @@ use ferrymq_admin_api::DiskUse;
 use ferrymq_broker::{
     ARCHIVE_LAG_BOUNDS, ArchiveFigures, MessageCounts, QueueTotals, ScrubFigures, ShardCounts, Statistics,
 };
+use ferrymq_core::DeathReason;
 use ferrymq_journal::SYNC_BOUNDS;
 use prometheus_client::registry::Unit;
 
@@ -48,6 +49,7 @@ impl Written for Totals {
         self.write_clients(page)?;
         write_messages(page, &self.statistics.messages, self.returned)?;
         write_queues(page, &self.statistics.queues)?;
+        write_dead_letters(page, &self.statistics)?;
         write_shards(page, &self.statistics.shards)?;
         self.write_journal(page)?;
         write_scrub(page, self.statistics.scrub)?;
@@ -239,6 +241,38 @@ fn write_queues(page: &mut Page<'_>, of: &QueueTotals) -> fmt::Result {
     page.gauge("logs", "Bytes of these messages.", BYTES, of.log_bytes)
 }
 
+fn write_dead_letters(page: &mut Page<'_>, of: &Statistics) -> fmt::Result {
+    let deaths = [
+        (DeathReason::Rejected, of.deaths.rejected),
+        (DeathReason::Expired, of.deaths.expired),
+        (DeathReason::MaxLength, of.deaths.max_length),
+        (DeathReason::DeliveryLimit, of.deaths.delivery_limit),
+    ];
+    page.counters(
+        "messages_died",
+        "Messages that died in queues with attributes while this broker led them, dead-lettered or not.",
+        deaths.map(|(reason, count)| (vec![("reason", reason.as_str())], count)),
+    )?;
+    page.gauge(
+        "messages_delayed",
+        "Messages that wait in the delayed exchanges that this broker leads.",
+        None,
+        of.queues.delayed,
+    )?;
+    page.gauge(
+        "messages_outbound",
+        "Dead letters and delayed messages on their way out of the shards that this broker leads.",
+        None,
+        of.queues.outbound,
+    )?;
+    page.counter(
+        "messages_outbound_dropped",
+        "Those that were dropped, as they had no route or their target was full or deleted.",
+        None,
+        of.deaths.dropped,
+    )
+}
+
 fn write_shards(page: &mut Page<'_>, of: &ShardCounts) -> fmt::Result {
     page.gauge("shards", "Shards that this broker holds a replica of.", None, of.replicas)?;
     page.gauge("shards_led", "Shards that this broker leads.", None, of.led)?;
@@ -279,6 +313,7 @@ mod tests {
         let statistics = Statistics {
             serves: true,
             sessions: 3,
+            deaths: ferrymq_broker::DeathCounts { max_length: 6, dropped: 2, ..Default::default() },
             messages: MessageCounts { published: 7, published_bytes: 700, ..Default::default() },
             journal: ferrymq_journal::Statistics { syncs, live_bytes: 99, ..Default::default() },
             scrub: ScrubFigures { ended: Some(5000), damaged: true, unreadable: false, shard: Some(1) },
@@ -307,6 +342,8 @@ mod tests {
             "ferrymq_messages_published_total 7",
             "ferrymq_messages_published_bytes_total 700",
             "ferrymq_messages_returned_total 1",
+            "ferrymq_messages_died_total{reason=\"maxlen\"} 6",
+            "ferrymq_messages_outbound_dropped_total 2",
             "# TYPE ferrymq_journal_sync_seconds histogram",
             "# UNIT ferrymq_journal_sync_seconds seconds",
             "ferrymq_journal_sync_seconds_count 3",

@@ -92,6 +92,11 @@ impl Catalogue {
         self.delay_queues.contains_key(&queue)
     }
 
+    /// Returns the queues that belong to delayed exchanges.
+    pub fn internal_queues(&self) -> impl Iterator<Item = u64> {
+        self.delay_queues.keys().copied()
+    }
+
     /// Returns a queue by name, unless it is hidden from clients.
     pub fn client_queue(&self, host: &str, name: &str) -> Option<&QueueRecord> {
         self.queue(host, name).filter(|queue| !self.is_hidden(name, queue))

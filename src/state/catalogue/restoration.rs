@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ferrymq_queue::{ClusterTag, Incarnation};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -273,6 +274,13 @@ impl Catalogue {
         Answer::Done
     }
 
+    /// Returns the present history of a shard, as the source of forwarded messages. It is a new one after each restore, also where
+    /// the cluster was given its old id again: a restore leaves out numbers of nodes.
+    pub fn incarnation(&self, shard: u32) -> Incarnation {
+        let generation = self.records.next_node / NUMBERS_LEFT_OUT;
+        Incarnation { cluster: ClusterTag::of(&format!("{}/{generation}", self.records.cluster_id)), shard }
+    }
+
     /// Something of what another cluster had is not there yet.
     pub fn is_restoring(&self) -> bool {
         self.restoration.as_ref().is_some_and(|restoration| !restoration.left.is_empty())
@@ -356,6 +364,18 @@ mod tests {
                 problems: BTreeMap::new(),
             },
         }
+    }
+
+    #[test]
+    fn a_shard_is_a_new_incarnation_after_a_restore_under_the_old_id_but_not_when_a_node_joins() {
+        let (mut old, mut new) = (before(), StateMachine::default());
+        let incarnation = old.catalogue.incarnation(1);
+        apply(&mut old, Command::AddNode(node(3)));
+        assert_eq!(old.catalogue.incarnation(1), incarnation);
+        let first_node = old.catalogue.records.next_node + 1 + NUMBERS_LEFT_OUT;
+        let formation = RestoredFormation { cluster_id: "old".into(), first_node, ..formation(&old, 1, 1) };
+        assert_eq!(apply(&mut new, Command::FormRestored(Box::new(formation))), Answer::Done);
+        assert_ne!(new.catalogue.incarnation(1), incarnation);
     }
 
     #[test]

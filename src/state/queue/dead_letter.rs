@@ -1,6 +1,6 @@
 //! What a message looks like once it is dead-lettered, and where it must not go then.
 
-use ferrymq_core::{Death, DeathReason, ExchangeName, Message, QueueName, RoutingKey};
+use ferrymq_core::{Death, DeathReason, ExchangeName, Message, RoutingKey};
 
 use crate::QueueConfig;
 
@@ -53,17 +53,17 @@ pub fn dead_letter(message: Message, queue: &QueueConfig, reason: DeathReason, t
 /// Whether a dead letter would go round for ever if it went to this queue: it has died there, and no consumer has rejected it since.
 /// A chain without a rejection that is too long to be remembered counts as a cycle too.
 #[must_use]
-pub fn is_cycle(letter: &Message, target: &QueueName) -> bool {
+pub fn is_cycle(letter: &Message, target: &str) -> bool {
     let deaths = letter.annotations.iter().flat_map(|annotations| &annotations.deaths);
     let automatic = deaths.take_while(|death| death.reason != DeathReason::Rejected);
     // One place is kept for the first death, however long ago that was.
-    automatic.zip(1..).any(|(death, length)| death.queue == *target || length >= MAX_DEATHS - 1)
+    automatic.zip(1..).any(|(death, length)| death.queue.as_str() == target || length >= MAX_DEATHS - 1)
 }
 
 #[cfg(test)]
 mod tests {
     use DeathReason::{Expired, Rejected};
-    use ferrymq_core::{Annotations, QueueAttributes, VirtualHostName};
+    use ferrymq_core::{Annotations, QueueAttributes, QueueName, VirtualHostName};
 
     use super::*;
     use crate::fixture::message;
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn a_cycle_with_a_rejection_in_it_is_none() {
-        let to_a = |deaths: &[_]| is_cycle(&after(deaths), &QueueName::new("a").unwrap());
+        let to_a = |deaths: &[_]| is_cycle(&after(deaths), "a");
         assert!(to_a(&[("a", Expired)]) && to_a(&[("c", Rejected), ("a", Expired), ("b", Expired)]));
         assert!(!to_a(&[("a", Rejected), ("b", Expired)]) && !to_a(&[("a", Expired), ("b", Rejected)]));
         assert!(!to_a(&[("b", Expired)]));
@@ -123,7 +123,7 @@ mod tests {
         let mut chain: Vec<_> = names.iter().map(|name| (name.as_str(), Expired)).collect();
         chain[0].1 = Rejected;
         let letter = after(&chain);
-        assert!(is_cycle(&letter, &QueueName::new("1").unwrap()));
+        assert!(is_cycle(&letter, "1"));
         let deaths = letter.annotations.unwrap().deaths;
         assert_eq!((deaths.len(), deaths[MAX_DEATHS - 1].is_first), (MAX_DEATHS, true));
     }

@@ -80,7 +80,7 @@ pub use message::{decode as decode_message, encode as encode_message};
 pub use numbers::Numbers;
 pub use opened::OpenedEntry;
 pub use outbound::{
-    batch::{Batch, Due, Routes, Shipment},
+    batch::{Batch, Due, Router, Routes, Shipment},
     flow::{ClusterTag, Flow, Incarnation, Receipt},
 };
 pub use outcome::{Outcome, decode_outcomes};

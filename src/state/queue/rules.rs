@@ -46,7 +46,8 @@ pub struct QueueConfig {
 
 impl QueueConfig {
     /// Whether a dead letter that no queue takes is tried again.
-    pub(crate) fn retries(&self) -> bool {
+    #[must_use]
+    pub fn retries(&self) -> bool {
         self.attributes.dead_letter_exchange.is_some()
             && self.attributes.dead_letter_strategy == Some(DeadLetterStrategy::AtLeastOnce)
     }

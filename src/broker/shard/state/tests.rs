@@ -40,6 +40,7 @@ fn recording(told: Arc<Told>) -> Box<Act> {
             told.delivered.lock().unwrap().extend(delivered);
         }
         Action::Cancel { to } => told.gone.lock().unwrap().push(to),
+        Action::Forward { .. } | Action::Count { .. } => {}
         Action::ReadEntries { entries, .. } => told.read.lock().unwrap().extend(entries),
         Action::DeleteUnused { queue, .. } => told.deserted.lock().unwrap().push(queue),
     })

@@ -47,7 +47,7 @@ impl Network for Links {
 
 impl Cluster {
     /// Starts every node again, with links that can be cut: those of the port that is sent.
-    async fn with_links(&mut self) -> watch::Sender<Option<u16>> {
+    pub(crate) async fn with_links(&mut self) -> watch::Sender<Option<u16>> {
         let (cut, links) = watch::channel(None);
         for ordinal in 0..self.nodes.len() {
             self.restart_with_links(self.settings(ordinal), Some(self.ports[ordinal]), links.clone()).await;

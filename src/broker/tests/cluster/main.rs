@@ -34,6 +34,7 @@ mod cut_off;
 mod damage;
 mod deleting;
 mod draining;
+mod forwarding;
 mod lanes;
 mod levels;
 mod links;

@@ -82,7 +82,7 @@ async fn a_disk_is_cleaned_as_fast_as_it_is_filled() {
 }
 
 /// A cluster of one node.
-async fn alone_on(disk: &SimulatedDisk, segment_bytes: u64) -> Cluster {
+pub(crate) async fn alone_on(disk: &SimulatedDisk, segment_bytes: u64) -> Cluster {
     let mut cluster = Cluster::unformed(1, segment_bytes, Archives::default()).await;
     cluster.stop(0).await;
     let settings = Settings { disk: Arc::new(disk.clone()), directory: "/data".into(), ..cluster.settings(0) };

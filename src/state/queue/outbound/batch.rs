@@ -80,6 +80,22 @@ impl<K> Batch<K> {
         (!batch.items.is_empty() && !is_broken).then_some(batch)
     }
 
+    /// Returns how many messages it has.
+    #[must_use]
+    pub fn messages(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Ends the batch with the message that reaches about so many bytes.
+    pub fn truncate(&mut self, most_bytes: u64) {
+        let mut bytes = 0;
+        let last = self.items.iter().position(|item| {
+            bytes += u64::from(item.letter.bytes);
+            bytes >= most_bytes
+        });
+        self.items.truncate(last.map_or(usize::MAX, |last| last + 1));
+    }
+
     /// Returns the entries of the log that are to be supplied next, in that order; none once it has enough. Who stops earlier gets a
     /// shorter batch.
     pub fn wanted(&self) -> impl Iterator<Item = u64> {
@@ -106,40 +122,67 @@ impl<K> Batch<K> {
 }
 
 impl Batch<Due> {
-    /// Routes the messages that were read; `source` is this shard as it is now. `route` gets each as it goes out, and for a dead letter
-    /// the queue that it died in; it leaves out targets of dead letters that are [a cycle](crate::is_cycle). A message that cannot be
-    /// read is tried again later.
-    pub fn route(
-        self,
-        source: Incarnation,
-        mut route: impl FnMut(&Message, Option<&QueueConfig>) -> Vec<Target>,
-    ) -> Routes {
-        let (mut letters, mut copies) = (Vec::new(), 0);
-        for item in self.items.iter().take(self.read) {
-            let died_in = item.config.as_deref().filter(|_| !self.kind.is_delayed);
-            let targets = item.message().map(|message| {
-                let mut targets = item.letter.only.map_or_else(|| route(&message, died_in), |only| vec![only]);
-                targets.sort_unstable();
-                targets.dedup();
-                copies += targets.len();
-                targets
-            });
-            letters.push((item.letter.key, targets));
-            if copies >= ROUTED_COPIES {
-                break;
-            }
+    /// Begins to route the messages that were read; `source` is this shard as it is now.
+    #[must_use]
+    pub fn into_router(mut self, source: Incarnation) -> Router {
+        self.items.truncate(self.read);
+        Router { items: self.items, routes: Routes { due: self.kind, source, letters: Vec::new() }, copies: 0 }
+    }
+}
+
+/// Gathers the targets of a batch's messages, one after the other. Messages without an assignment stay due.
+#[derive(Debug)]
+pub struct Router {
+    items: Vec<Item>,
+    routes: Routes,
+    copies: usize,
+}
+
+impl Router {
+    /// Returns the first message that needs targets, as it goes out, and for a dead letter the queue that it died in. One that cannot
+    /// be read is passed over, and is due again later.
+    pub fn next_message(&mut self) -> Option<(Message, Option<&QueueConfig>)> {
+        while self.copies < ROUTED_COPIES {
+            let item = self.items.get(self.routes.letters.len())?;
+            let targets = match (item.message(), item.letter.only) {
+                (Some(message), None) => {
+                    return Some((message, item.config.as_deref().filter(|_| !self.routes.due.is_delayed)));
+                }
+                (Some(_), Some(only)) => Some(vec![only]),
+                (None, _) => None,
+            };
+            self.routes.letters.push((item.letter.key, targets));
         }
-        Routes { due: self.kind, source, letters }
+        None
+    }
+
+    /// Assigns targets to that message. The caller leaves out those of a dead letter that are [a cycle](crate::is_cycle).
+    pub fn assign(&mut self, mut targets: Vec<Target>) {
+        let Some(item) = self.items.get(self.routes.letters.len()) else { return };
+        targets.sort_unstable();
+        targets.dedup();
+        self.copies += targets.len();
+        self.routes.letters.push((item.letter.key, Some(targets)));
+    }
+
+    /// Returns the routes, where there are any.
+    #[must_use]
+    pub fn finish(self) -> Option<Routes> {
+        Some(self.routes).filter(|routes| !routes.letters.is_empty())
     }
 }
 
 impl Batch<Flow> {
     /// Returns the messages that were read, for the target's shard. None where the first cannot be read: nothing may overtake it.
     #[must_use]
-    pub fn ship(self) -> Option<Shipment> {
+    pub fn ship(self, is_for_log: bool) -> Option<Shipment> {
         let (mut sequences, mut publishes, mut bytes) = (Vec::new(), Vec::new(), 0);
         for item in &self.items {
-            let Some(message) = item.message() else { break };
+            let Some(mut message) = item.message() else { break };
+            // A time to live would give the log rules, and only its retention may remove messages.
+            if is_for_log && let Some(annotations) = &mut message.annotations {
+                annotations.ttl = None;
+            }
             let publish = Publish::new(vec![self.kind.target], &message);
             bytes += publish.size();
             if bytes > BATCH_BYTES && !publishes.is_empty() {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{QueueId, Target};
 
-/// A cluster's id in eight bytes. A restored cluster has another one.
+/// A cluster's id in eight bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClusterTag(u64);
 
@@ -53,6 +53,14 @@ pub struct Receipt {
     pub(crate) refused: BTreeSet<u64>,
     /// The queue is gone.
     pub(crate) is_gone: bool,
+}
+
+impl Receipt {
+    /// Whether the queue has taken all of the messages.
+    #[must_use]
+    pub fn has_taken_all(&self) -> bool {
+        !self.is_gone && self.refused.is_empty()
+    }
 }
 
 /// By target queue, with which they go, and source.

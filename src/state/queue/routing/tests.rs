@@ -1,4 +1,3 @@
-
 use ferrymq_core::MAX_NAME_BYTES;
 
 use super::*;

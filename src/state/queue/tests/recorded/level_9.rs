@@ -90,13 +90,16 @@ fn story() -> Vec<Entry> {
         commands.fail(work, 1, &[Unsettled { message: 2, returns: 0 }], None);
     });
     for origin in [work, delayed] {
-        let routes = story
-            .read(story.machine.due(origin, 0).unwrap())
-            .route(Incarnation { cluster, shard: 1 }, |_, _| vec![dead.into()]);
+        let mut router =
+            story.read(story.machine.due(origin, 0).unwrap()).into_router(Incarnation { cluster, shard: 1 });
+        while router.next_message().is_some() {
+            router.assign(vec![dead.into()]);
+        }
+        let routes = router.finish().unwrap();
         story.write(&|commands| commands.route(routes.clone()));
     }
     let flow = story.machine.flows().next().unwrap();
-    let shipment = story.read(story.machine.pending(flow).unwrap()).ship().unwrap();
+    let shipment = story.read(story.machine.pending(flow).unwrap()).ship(false).unwrap();
     let Some(CommandResult::Forwarded(receipt)) = story.write(&|commands| commands.forward(&shipment)) else {
         panic!("no receipt")
     };

@@ -153,11 +153,15 @@ impl Shard {
 
     fn routes(&self, origin: QueueId, shard: u32, to: &[Target]) -> Option<Routes> {
         let source = Incarnation { cluster: ClusterTag::of("c"), shard };
-        Some(self.read(self.machine.due(origin, self.time)?).route(source, |_, _| to.to_vec()))
+        let mut router = self.read(self.machine.due(origin, self.time)?).into_router(source);
+        while router.next_message().is_some() {
+            router.assign(to.to_vec());
+        }
+        router.finish()
     }
 
     fn shipment(&self, flow: Flow) -> Shipment {
-        self.read(self.machine.pending(flow).unwrap()).ship().unwrap()
+        self.read(self.machine.pending(flow).unwrap()).ship(false).unwrap()
     }
 }
 

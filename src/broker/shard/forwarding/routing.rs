@@ -1,0 +1,152 @@
+//! Finds the target queues of messages that are due, and records them in the source's log.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use ferrymq_catalogue::{Catalogue, Destinations};
+use ferrymq_core::{Message, Refusal};
+use ferrymq_queue::{Batch, Due, QueueConfig, QueueId, Routes, Target, is_cycle};
+use tokio::{task::coop::consume_budget, time::Instant};
+
+use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
+use crate::metadata::finish_walk;
+
+/// Listed messages at which no further queue is taken into a round.
+const MESSAGES_AT_ONCE: usize = 4096;
+/// A batch with costly matches ends after this time, as other queues wait for it.
+const LONGEST_BATCH: Duration = Duration::from_millis(200);
+
+impl Forwarder {
+    /// Routes one batch of each of these queues. Returns whether anything was recorded.
+    pub(super) async fn route(&self, mut origins: &[QueueId]) -> bool {
+        let mut has_progressed = false;
+        while !origins.is_empty() && self.may_forward() {
+            let batches = self.list_due(&mut origins);
+            // After the listing: a binding that was answered before one of these messages died must count for it.
+            if self.node.catalogue.catch_up().await.is_err() {
+                break;
+            }
+            let mut last = None;
+            for (origin, batch) in batches {
+                if let Some(routes) = self.routes_of(origin, batch).await {
+                    last = Some(self.node.shards.put_for_results(self.shard, |commands| commands.route(routes)));
+                }
+            }
+            if let Some(recorded) = last {
+                has_progressed |= recorded.await.is_ok();
+            }
+        }
+        has_progressed
+    }
+
+    /// Takes some of the first queues, and returns what is due in them.
+    fn list_due(&self, origins: &mut &[QueueId]) -> Vec<(QueueId, Batch<Due>)> {
+        let (mut batches, mut messages, wall) = (Vec::new(), 0, self.time_of_day());
+        while batches.len() < QUEUES_AT_ONCE
+            && messages < MESSAGES_AT_ONCE
+            && let Some(&origin) = origins.split_off_first()
+        {
+            if let Some(batch) = self.replica.group.machine().machine().due(origin, wall) {
+                messages += batch.messages();
+                batches.push((origin, batch));
+            }
+        }
+        batches
+    }
+
+    async fn routes_of(&self, origin: QueueId, mut batch: Batch<Due>) -> Option<Routes> {
+        let _permit = self.node.forwarding.batches.acquire().await.ok()?;
+        self.read(&mut batch).await?;
+        let mut router = batch.into_router(self.node.catalogue.read(|it| it.incarnation(self.shard)).ok()?);
+        let (begun, spares_disks) = (Instant::now(), self.node.shards.spares_disks());
+        let is_deleted = self.shard_of(origin).is_none();
+        while let Some((message, died_in)) = router.next_message() {
+            let targets = self.targets_of(origin, &message, died_in).await?;
+            if targets.is_empty() {
+                let is_kept = !is_deleted && died_in.is_some_and(QueueConfig::retries);
+                // Each attempt is written and frees nothing.
+                if is_kept && spares_disks {
+                    break;
+                }
+                self.warn_of_unroutable(&message, died_in, is_kept);
+            }
+            #[cfg(feature = "simulation")]
+            self.route_twice(&message, &targets);
+            router.assign(targets);
+            consume_budget().await;
+            if begun.elapsed() > LONGEST_BATCH {
+                break;
+            }
+        }
+        router.finish().inspect(|routes| {
+            if routes.unreadable() > 0 {
+                self.warn_of_unreadable();
+            }
+        })
+    }
+
+    /// Returns where a message goes; none where that cannot be found out now.
+    async fn targets_of(
+        &self,
+        origin: QueueId,
+        message: &Message,
+        died_in: Option<&QueueConfig>,
+    ) -> Option<Vec<Target>> {
+        let (catalogue, reader) = (&self.node.catalogue, self.node.local.settings.header_reader);
+        let turn = self.node.forwarding.turn.fetch_add(message.routing_key.is_empty().into(), Ordering::Relaxed);
+        let walk = catalogue.read(|catalogue| match died_in {
+            Some(queue) => Some(catalogue.route_dead_letter(queue.virtual_host.as_str(), message, turn, reader)),
+            None => catalogue.route_due(origin, message, turn, reader),
+        });
+        let Some(walk) = walk.ok()? else { return Some(Vec::new()) };
+        let Destinations { mut queues, delayed } = match finish_walk(catalogue, walk).await {
+            Ok(destinations) => destinations,
+            // It has too many keys for its exchanges, and must not hold up those behind it.
+            Err(Refusal::Precondition { .. }) => return Some(Vec::new()),
+            Err(_) => return None,
+        };
+        if died_in.is_some() {
+            let closes_cycle = |catalogue: &Catalogue, queue: QueueId| {
+                catalogue.queue_by_id(queue).is_some_and(|(_, name, _)| is_cycle(message, name))
+            };
+            catalogue.read(|catalogue| queues.retain(|(queue, _)| !closes_cycle(catalogue, *queue))).ok()?;
+        }
+        let delayed = delayed.into_iter().map(|(queue, _)| Target { queue, is_delayed: true });
+        Some(queues.into_iter().map(|(queue, _)| Target::from(queue)).chain(delayed).collect())
+    }
+
+    fn warn_of_unroutable(&self, message: &Message, died_in: Option<&QueueConfig>, is_kept: bool) {
+        if !self.node.forwarding.may_warn(Warning::Unroutable) {
+            return;
+        }
+        let (exchange, routing_key) = (message.exchange.as_str(), message.routing_key.as_str());
+        let Some(config) = died_in else {
+            tracing::warn!(
+                exchange,
+                routing_key,
+                "a delayed message is dropped, as it has no route; bind a queue for it"
+            );
+            return;
+        };
+        let (virtual_host, queue) = (config.virtual_host.as_str(), config.name.as_str());
+        let fate = if is_kept { "kept and tried again" } else { "dropped" };
+        tracing::warn!(
+            virtual_host,
+            queue,
+            exchange,
+            routing_key,
+            "a dead letter is {fate}, as it has no route or only a cycle; bind a queue for it"
+        );
+    }
+
+    /// The flaw of a simulation: now and then a message goes to its queues once more, past their guards.
+    #[cfg(feature = "simulation")]
+    fn route_twice(&self, message: &Message, targets: &[Target]) {
+        if ferrymq_replication::simulation::Flaw::RouteTwice.strikes(10) {
+            for target in targets {
+                if let Some(shard) = self.shard_of(target.queue) {
+                    self.node.shards.put(shard, None, |commands| commands.put(&[*target], message));
+                }
+            }
+        }
+    }
+}
