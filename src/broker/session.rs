@@ -15,6 +15,7 @@ mod declaring;
 mod exchanges;
 mod lists;
 mod routing;
+mod rules;
 
 use std::{
     num::NonZeroU16,
@@ -22,6 +23,7 @@ use std::{
         Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use ferrymq_catalogue::{Command, Destinations, Owner, QueueRecord, Retention, rights::Permission};
@@ -294,6 +296,7 @@ impl Session {
 
     async fn get_from(&self, name: &QueueName, place: QueueLocation) -> Result<Option<Gotten>, Refusal> {
         self.not_of_a_log(place.id, name, "basic.get")?;
+        self.may_get_from(&place)?;
         self.read_your_writes(&place).await?;
         let Some((got, memory)) = self.node.shards.get(&place, self.number, &self.memory).await? else {
             return Ok(None);
@@ -445,7 +448,7 @@ impl SessionPort for Session {
         }
         // A queue that goes while this waits says so, and what was for it is routed anew.
         self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
-        self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await;
+        self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await?;
         permit.forget();
         Ok(Published::Routed)
     }
@@ -475,6 +478,10 @@ impl SessionPort for Session {
         if !self.logs.limit(consumer, prefetch) {
             self.node.shards.limit(consumer.0, prefetch.map(Into::into));
         }
+    }
+
+    fn consumer_timeout(&self, delivery: DeliveryId) -> Option<Duration> {
+        self.configuration(delivery.queue)?.attributes.consumer_timeout.map(Duration::from_millis)
     }
 
     fn pause(&self, consumer: ConsumerId) {

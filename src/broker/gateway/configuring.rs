@@ -6,7 +6,7 @@ use std::{
 };
 
 use ferrymq_catalogue::{Catalogue, Configuration};
-use ferrymq_core::{QueueAttributes, QueueName, VirtualHostName};
+use ferrymq_core::{QueueName, VirtualHostName};
 use ferrymq_queue::{QueueConfig, QueueId};
 
 use super::ShardClient;
@@ -26,7 +26,7 @@ impl ShardClient {
             return false;
         }
         let Ok(Some(wanted)) = self.catalogue.read(|catalogue| catalogue.configuration(queue)) else { return false };
-        let has_attributes = wanted.attributes != QueueAttributes::default();
+        let has_attributes = !wanted.attributes.is_empty();
         // Held until the command is in the outbox: the message of another publisher must not overtake it.
         let mut sent = self.sent_revisions.0.lock().unwrap_or_else(PoisonError::into_inner);
         // A queue that never had attributes gets no configuration, which would slow it down.

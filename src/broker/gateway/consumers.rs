@@ -1,5 +1,6 @@
 //! Consumers of this node, and what they hold. What comes for them later is in `consumers/late.rs`.
 
+mod active;
 mod late;
 
 use std::{
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     counters::Counters,
-    link::{Attachment, CLAIMED_TOGETHER, Claims},
+    link::{Activation, Attachment, CLAIMED_TOGETHER, Claims},
     shard::Handed,
 };
 
@@ -95,6 +96,8 @@ struct Entry {
     attachment: Attachment,
     /// A leader let it consume; else it only wants to.
     is_attached: bool,
+    /// When it last became the single active consumer.
+    activation: Option<Activation>,
     /// The memory of its window. Its front end has it, too, and may keep it longer.
     window: Arc<Share>,
     /// What there is for messages that are larger than its window.
@@ -219,6 +222,7 @@ impl Consumers {
             shard: new.shard,
             attachment: attachment.clone(),
             is_attached: false,
+            activation: None,
             window: Arc::new(memory),
             memory: new.memory,
             late: None,

@@ -56,9 +56,11 @@ impl ShardClient {
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
             return complete(vec![Waiter::Settled { queue, messages: held }], Confirmation::Stored, self.consumers());
         }
+        let counts_failure = how == Settlement::Fail && self.catalogue.has_queue_rules();
         self.outbox(shard).push_with(self, |commands| {
             match how {
                 Settlement::Accept => commands.accept(queue, &messages),
+                Settlement::Fail if counts_failure => commands.fail(queue, self.local.id(), &held, None),
                 Settlement::Requeue | Settlement::Fail => commands.requeue(queue, self.local.id(), &held),
                 Settlement::Discard => commands.discard(queue, &messages),
             }

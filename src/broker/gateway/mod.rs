@@ -6,6 +6,7 @@
 //! | `outbox.rs` | [`Outbox`]: requests to one shard, once and in order, whatever happens to its leader |
 //! | `waiter.rs` | [`Waiter`]: who is told when a request has taken effect |
 //! | `consumers.rs` | [`Consumers`]: consumers of this node |
+//! | `consumers/active.rs` | which of them are single active consumers |
 //! | `apart.rs` | their messages, apart from what these came with |
 //! | `holds.rs` | what they hold, and what gets do |
 //! | `telling.rs` | [`Telling`]: the order in which leaders hear of them |
@@ -41,6 +42,7 @@ mod telling;
 mod waiter;
 
 pub(crate) use apart::apart;
+pub(crate) use configuring::queue_config;
 pub(crate) use consumers::{Consumers, DELIVERY_BYTES, Late, Left, NewConsumer};
 pub(crate) use consuming::SETTLED_TOGETHER;
 pub(crate) use deletion::{Deletion, Only};

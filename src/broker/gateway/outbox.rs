@@ -149,18 +149,22 @@ impl Outbox {
         });
     }
 
-    /// The same, where the waiter keeps what the commands are written from.
-    pub(crate) fn push_with(&self, by: &impl Submit, put: impl FnOnce(&mut CommandWriter) -> Option<Waiter>) {
+    /// The same, for any number of waiters, which may keep what the commands are written from.
+    pub(crate) fn push_with<W: IntoIterator<Item = Waiter>>(
+        &self,
+        by: &impl Submit,
+        put: impl FnOnce(&mut CommandWriter) -> W,
+    ) {
         let mut state = self.state();
         let before = state.gathered.len();
-        let waiter = put(&mut state.gathered);
+        let waiters = put(&mut state.gathered);
         let commands = state.gathered.len() - before;
         let is_full = state.gathered.len() > REQUEST_BYTES || state.gathered.settled() > REQUEST_SETTLES;
         if before > 0 && is_full {
             let full = (state.gathered.take_first(before), std::mem::take(&mut state.waiters));
             state.full.push_back(full);
         }
-        let more = commands + waiter.map_or(0, |waiter| state.waiters.push(waiter));
+        let more = commands + waiters.into_iter().map(|waiter| state.waiters.push(waiter)).sum::<usize>();
         self.bytes.fetch_add(more, Ordering::Relaxed);
         self.all.bytes.fetch_add(more, Ordering::Relaxed);
         self.send_gathered(&mut state, by);

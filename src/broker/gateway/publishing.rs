@@ -1,50 +1,100 @@
 //! Messages on their way into queues, and those whose queues were deleted before they came there.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeMap, HashSet},
     sync::{Arc, atomic::AtomicU32},
 };
 
 use ferrymq_catalogue::{Destinations, Routed, Routing};
-use ferrymq_core::{Confirmation, Message, Tag};
-use ferrymq_queue::{CommandWriter, QueueId, Target};
+use ferrymq_core::{Confirmation, Message, Refusal, Tag};
+use ferrymq_queue::{QueueId, Target};
 
 use super::{Missed, Publisher, Several, ShardClient, Waiter, complete, refuse};
 use crate::metadata::{find_queues, finish_walk};
 
-/// Writes the copy for one queue, which may be that of a delayed exchange.
-fn write_copy(commands: &mut CommandWriter, queue: QueueId, to: &Destinations, message: &Message) {
-    if to.delayed.iter().any(|(delayed, _)| *delayed == queue) {
-        commands.put(&[Target { queue, is_delayed: true }], message);
-    } else {
-        commands.enqueue(queue, message);
-    }
-}
+/// Queues that share one body at most, so that the command of the largest message still fits into an entry.
+const SHARING_A_BODY: usize = 1024;
 
 impl ShardClient {
-    /// Puts a message into queues, of which there is at least one. Each gets a copy, once there is room for it: a large message
-    /// for many queues would take all memory otherwise. The partition that its publisher named is kept, as it may be routed anew.
+    /// Puts a message into its destinations, of which there is at least one. The partition that its publisher named is kept, as it
+    /// may be routed anew. It is refused only where its time to live needs a level that the cluster cannot get now.
     pub(crate) async fn put_message(
         &self,
         (message, partition): (&Message, Option<u32>),
         to: &Destinations,
         publisher: &Arc<Publisher>,
         (tag, room): (Option<Tag>, u32),
-    ) {
-        if let [(queue, shard)] = to.queues[..]
-            && to.delayed.is_empty()
-        {
+    ) -> Result<(), Refusal> {
+        let has_ttl = message.annotations.as_ref().is_some_and(|it| it.ttl.is_some());
+        let expires = has_ttl && to.queues.iter().any(|(queue, _)| !self.is_log(*queue));
+        if expires {
+            self.catalogue.require_queue_rules().await?;
+        }
+        if let (&[(queue, shard)], []) = (&to.queues[..], &to.delayed[..]) {
             let waiter = Waiter::Published { queue, publisher: publisher.clone(), tag, room, partition };
-            return self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
+            if self.configure_first(queue, shard) || expires {
+                self.put(shard, Some(waiter), |commands| commands.put(&[queue.into()], message));
+            } else {
+                self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
+            }
+            return Ok(());
         }
-        let queues = [&to.queues[..], &to.delayed[..]].concat();
-        let numbers = queues.iter().map(|(queue, _)| *queue).collect();
+        let numbers = to.queues.iter().chain(&to.delayed).map(|(queue, _)| *queue).collect();
         let several = Arc::new(Several::new(numbers, publisher.clone(), tag, room, partition));
-        for (copy, (queue, shard)) in queues.iter().copied().enumerate() {
-            self.until_room(std::iter::once(shard)).await;
-            let waiter = several.waiter((queue, shard), &queues[..copy]);
-            self.put(shard, Some(waiter), |commands| write_copy(commands, queue, to, message));
+        self.put_copies(message, to, &several).await;
+        Ok(())
+    }
+
+    fn is_log(&self, queue: QueueId) -> bool {
+        matches!(self.catalogue.read(|catalogue| catalogue.log(queue)), Ok(Some(_)))
+    }
+
+    /// Puts one body into each shard. Logs get their own, and so do all queues below level 9. The caller has waited for the room of
+    /// the first; each other one waits here, or a large message for many queues would take all memory.
+    async fn put_copies(&self, message: &Message, to: &Destinations, several: &Arc<Several>) {
+        let (mut alone, mut shared) = (Vec::new(), BTreeMap::<u32, Vec<Target>>::new());
+        let may_share = self.catalogue.has_queue_rules();
+        for (queue, shard) in to.queues.iter().copied() {
+            if may_share && !self.is_log(queue) {
+                shared.entry(shard).or_default().push(queue.into());
+            } else {
+                alone.push((queue, shard));
+            }
         }
+        for (queue, shard) in to.delayed.iter().copied() {
+            shared.entry(shard).or_default().push(Target { queue, is_delayed: true });
+        }
+        let mut has_room = true;
+        for (copy, (queue, shard)) in alone.iter().copied().enumerate() {
+            if !std::mem::take(&mut has_room) {
+                self.until_room(std::iter::once(shard)).await;
+            }
+            let waiter = several.waiter((queue, shard), &alone[..copy]);
+            self.put(shard, Some(waiter), |commands| commands.enqueue(queue, message));
+        }
+        for (shard, targets) in shared {
+            for targets in targets.chunks(SHARING_A_BODY) {
+                if !std::mem::take(&mut has_room) {
+                    self.until_room(std::iter::once(shard)).await;
+                }
+                self.put_shared(shard, targets, message, several);
+            }
+        }
+    }
+
+    fn put_shared(&self, shard: u32, targets: &[Target], message: &Message, several: &Arc<Several>) {
+        for target in targets {
+            self.configure_first(target.queue, shard);
+        }
+        let waiters = targets.iter().enumerate().map(|(position, target)| Waiter::PublishedToOneOf {
+            queue: target.queue,
+            several: several.clone(),
+            is_first: position == 0,
+        });
+        self.outbox(shard).push_with(self, |commands| {
+            commands.put(targets, message);
+            waiters
+        });
     }
 
     /// Messages whose queues were deleted before they came there go where they are to go by now.
@@ -57,35 +107,33 @@ impl ShardClient {
             // Where that is not to be learnt, nobody is told that they are stored.
             let knows = this.catalogue.catch_up().await.is_ok();
             for Missed { several, gone, message } in missed {
-                let instead = if knows { this.queues_now(&several, &gone, &message).await } else { None };
+                let instead = if knows { this.destinations_now(&several, &gone, &message).await } else { None };
                 let waiter = |queue| Waiter::PublishedToOneOf { queue, several: several.clone(), is_first: false };
-                let Some(to) = instead else {
+                let Some(Destinations { queues, delayed }) = instead else {
                     refuse(gone.into_iter().map(waiter).collect(), this.consumers());
                     continue;
                 };
-                let instead = several.goes_to([&to.queues[..], &to.delayed[..]].concat());
-                for (copy, (queue, shard)) in instead.iter().copied().enumerate() {
-                    // The first has the room of the one that missed its queue.
-                    if copy > 0 {
-                        this.until_room(std::iter::once(shard)).await;
-                    }
-                    let waiter = several.waiter((queue, shard), &instead[..copy]);
-                    this.put(shard, Some(waiter), |commands| write_copy(commands, queue, &to, &message));
-                }
+                // The first copy has the room of the one that missed its queue.
+                let instead = Destinations { queues: several.goes_to(queues), delayed: several.goes_to(delayed) };
+                this.put_copies(&message, &instead, &several).await;
                 complete(gone.into_iter().map(waiter).collect(), Confirmation::Rejected, this.consumers());
             }
         });
     }
 
-    /// The queues that a message goes to now that some are gone; nothing where it is refused. It is in one partition at most,
+    /// Returns where a message goes now that some queues are gone; nothing where it is refused. It is in one partition at most,
     /// and in no other than the one that it names.
-    async fn queues_now(&self, several: &Several, gone: &HashSet<QueueId>, message: &Message) -> Option<Destinations> {
+    async fn destinations_now(
+        &self,
+        several: &Several,
+        gone: &HashSet<QueueId>,
+        message: &Message,
+    ) -> Option<Destinations> {
         // Its partition, where it had one that is gone and names none, is that of its key.
         let (key, turn, went_to) = (message.routing_key.as_str(), AtomicU32::new(0), several.went_to_beside(gone));
         let (host, exchange) = (several.publisher.virtual_host.as_str(), message.exchange.as_str());
-        let reader = self.local.settings.header_reader;
         let routing = self.catalogue.read(|catalogue| {
-            match catalogue.route_message(host, message, several.partition, &turn, reader) {
+            match catalogue.route_message(host, message, several.partition, &turn, self.local.settings.header_reader) {
                 Routing::Plain(Routed::To(queues)) if catalogue.has_partition_among(host, exchange, &went_to) => {
                     Routing::Plain(Routed::To(queues.without_partition()))
                 }
@@ -93,16 +141,16 @@ impl ShardClient {
             }
         });
         match routing.ok()? {
-            Routing::Walk(mut walk) => {
-                walk.set_stored_in(went_to);
-                finish_walk(&self.catalogue, walk).await.ok()
-            }
             Routing::Plain(Routed::To(queues)) => {
                 Some(Destinations { queues: find_queues(queues, key).await?, delayed: Vec::new() })
             }
             // As it would be refused if it came now.
             Routing::Plain(Routed::NoPartition { .. }) => None,
             Routing::Plain(Routed::NoExchange | Routed::Internal) => Some(Destinations::default()),
+            Routing::Walk(mut walk) => {
+                walk.set_stored_in(went_to);
+                finish_walk(&self.catalogue, walk).await.ok()
+            }
         }
     }
 }

@@ -24,6 +24,10 @@ impl ShardClient {
             for held in claims.take_parts() {
                 self.peers.notify(leader, Notice::Holds { shard, term, held });
             }
+            let consumers = self.consumers().activated(shard);
+            if !consumers.is_empty() {
+                self.peers.notify(leader, Notice::WereActive { shard, term, consumers });
+            }
             self.peers.notify(leader, Notice::Claims { shard, term, claims });
         };
         // Mostly it was told, and nobody who settles or takes something is to wait for that.

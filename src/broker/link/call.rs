@@ -7,6 +7,7 @@ use ferrymq_queue::{CommandResult, ConsumerKey, Outcome, QueueId, Request, Unset
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::{Activation, ActiveConsumer};
 use crate::{
     archiving::{BackupStep, ShardBackup},
     gateway::{Deletion, Only},
@@ -321,6 +322,10 @@ pub(crate) enum Notice {
     Earlier { shard: u32, run: u64, than: u64 },
     /// A request of your run took effect, and commands of it have results. From level 9 on.
     Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult> },
+    /// A consumer of yours is the single active one of its queue. From level 9 on.
+    Activated { consumer: u64, activation: Activation },
+    /// These consumers of mine were active, for the leader of this term; [`Notice::Claims`] follows. From level 9 on.
+    WereActive { shard: u32, term: u64, consumers: Vec<ActiveConsumer> },
 }
 
 impl Notice {

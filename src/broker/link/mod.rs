@@ -15,10 +15,12 @@
 //! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
+//! | `activation.rs` | what nodes tell each other of single active consumers |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `leaders.rs` | what nodes have reported: the shards that they lead, their alarms, and the epochs of their resyncs |
 //! | `reach.rs` | with which nodes this one is linked both ways |
 
+mod activation;
 mod call;
 mod clock;
 mod connection;
@@ -42,6 +44,7 @@ use std::{
 use bytes::Bytes;
 use ferrymq_replication::{Lane, NodeId, TransportError};
 
+pub(crate) use activation::{Activation, ActiveConsumer};
 pub(crate) use call::{
     Attachment, CLAIMED_TOGETHER, Call, Claimed, Claims, GetReply, HeldBy, Notice, QueueCounts, Reply, ShardReport,
     Shortage, Tell, decode, encode,

@@ -98,7 +98,7 @@ impl Parts {
         has_started
     }
 
-    /// Handles a message of any node. If this node sent `Deliver` or `Gone` itself, their shard is locked meanwhile.
+    /// Handles a message of any node. If this node sent `Deliver`, `Activated` or `Gone` itself, their shard is locked meanwhile.
     pub(crate) fn dispatch(&self, from: NodeId, message: Tell) {
         match message {
             Tell::Submit { shard, request } => {
@@ -153,6 +153,12 @@ impl Parts {
             Notice::Holds { shard, term, held } => {
                 if let Some(replica) = self.replicas.get(shard) {
                     replica.group.machine().claim_some(from, term, held);
+                }
+            }
+            Notice::Activated { consumer, activation } => self.shards.consumers().activate(consumer, activation),
+            Notice::WereActive { shard, term, consumers } => {
+                if let Some(replica) = self.replicas.get(shard) {
+                    replica.group.machine().were_active(from, term, consumers);
                 }
             }
             Notice::Doubt => {

@@ -124,6 +124,8 @@ impl Session {
 
     /// The queue that is there, for who declares it: what is published to it next does not go with a consumer that is lost.
     async fn declared_again(&self, queue: &QueueDeclaration, place: &QueueLocation) -> Result<QueueState, Refusal> {
+        // Whoever made it may not have got as far. The count below waits for this.
+        self.node.shards.configure_first(place.id, place.shard);
         // The consumers of an exclusive one are those of this session.
         if queue.auto_delete && !queue.exclusive {
             self.node.shards.renew(place).await?;

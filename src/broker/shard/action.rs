@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use ferrymq_queue::{ConsumerKey, Effects, QueueId};
+use ferrymq_queue::{ConsumerKey, Effects, Enforcement, QueueId};
 
 use super::{Handed, Replicas, ShardState};
 use crate::{
     counters::Count,
-    link::{Notice, Tell},
+    link::{Activation, Notice, Tell},
 };
 
 /// What a shard's leader has decided, and [`Replicas::carry_out`] does.
@@ -23,9 +23,13 @@ pub(crate) enum Action {
     Forward { shard: u32 },
     /// Count messages for the metrics. Only leaders do, so each counts once in the cluster.
     Count { what: Count, messages: u64 },
+    /// Tell a consumer's node that it is the single active one.
+    Activate { to: ConsumerKey, activation: Activation },
+    /// Write what has expired or overflowed, and how much does not count towards the queue's length.
+    Enforce { shard: u32, term: u64, queue: QueueId, found: Enforcement },
     /// Read entries of the log, and pass them to [`ShardState::read`].
     ReadEntries { shard: u32, term: u64, entries: Vec<u64> },
-    /// Delete an auto-delete queue whose last consumer has left. Nobody begins to consume it in this term until that is decided.
+    /// Delete a queue that has expired, or goes with its last consumer. Nobody begins to consume it in this term until that is decided.
     DeleteUnused { shard: u32, term: u64, queue: QueueId },
 }
 
@@ -54,7 +58,9 @@ impl Replicas {
                 this.carry_out(action);
             }
         };
-        ShardState::new(shard, Box::new(act), Some(self.local.store.pages()))
+        let peers = Arc::downgrade(&self.peers);
+        let time = move || peers.upgrade()?.time();
+        ShardState::new(shard, Box::new(act), Some(self.local.store.pages())).with_time(Arc::new(time))
     }
 
     /// Carries out an action. The shard is locked meanwhile, so this must neither wait nor come back to the shard.
@@ -66,6 +72,12 @@ impl Replicas {
             Action::Cancel { to } => self.peers.notify(to.node, Notice::Gone { consumer: to.consumer }),
             Action::Forward { shard } => self.wake_forwarding(shard),
             Action::Count { what, messages } => self.shards.counters().add(what, messages),
+            Action::Activate { to, activation } => {
+                self.peers.notify(to.node, Notice::Activated { consumer: to.consumer, activation });
+            }
+            Action::Enforce { shard, term, queue, found } => {
+                self.shards.put(shard, None, |commands| commands.enforce(queue, term, &found));
+            }
             Action::ReadEntries { shard, term, entries } => {
                 if let Some(replica) = self.get(shard) {
                     replica.read(&self.reader, term, entries);

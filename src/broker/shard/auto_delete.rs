@@ -69,7 +69,10 @@ impl Replicas {
         if for_client && queues.iter().copied().filter_map(QueueId::new).any(is_to_go) {
             return None;
         }
-        let state = replica.group.machine();
+        let mut state = replica.group.machine();
+        if for_client && let [queue] = queues {
+            state.note_use(*queue);
+        }
         if for_client && state.is_paused() { None } else { state.count(queues) }
     }
 

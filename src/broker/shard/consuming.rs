@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
+use ferrymq_core::Overflow;
 use ferrymq_queue::{ConsumerKey, QueueId};
 use ferrymq_replication::NodeId;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::{Lost, Replicas, Taken};
 use crate::{
@@ -21,6 +22,8 @@ use crate::{
 const GRACE: Duration = Duration::from_secs(1);
 /// How often it is looked at who is.
 const LOOK: Duration = Duration::from_millis(200);
+/// How long a get waits until the shard has noted the room that it made.
+const ROOM_WITHIN: Duration = Duration::from_millis(500);
 
 impl Replicas {
     /// Takes a message for a get, where this node leads the shard. `None` is to be asked again: what it took is kept for it.
@@ -33,13 +36,24 @@ impl Replicas {
         term: u64,
     ) -> Option<Option<GetReply>> {
         let replica = self.get(shard)?;
-        let taken = replica.group.machine().get(key, queue, again, term)?;
+        let (taken, may_refuse) = {
+            let mut state = replica.group.machine();
+            let config = QueueId::new(queue).and_then(|id| state.machine().queue(id)?.config());
+            let may_refuse = config.and_then(|it| it.attributes.overflow).is_some_and(|it| it != Overflow::DropHead);
+            (state.get(key, queue, again, term)?, may_refuse)
+        };
+        // The client's next publish must find the room that this get has made, and comes through another outbox.
+        if may_refuse && key.node != self.local.id() {
+            let _ = timeout(ROOM_WITHIN, self.shards.until_taken_effect(shard)).await;
+        }
         Some(match taken {
             Taken::Nothing => None,
             Taken::Message(reply) => Some(reply),
             Taken::Elsewhere(reply, place) => {
                 let begin_by = (key.node != self.local.id()).then(|| Instant::now() + ATTEMPT - TO_READ);
-                let bytes = replica.message(&self.reader, QueueId::new(queue)?, place, begin_by).await?;
+                let id = QueueId::new(queue)?;
+                let bytes = replica.message(&self.reader, id, place, begin_by).await?;
+                let bytes = replica.group.machine().machine().queue(id)?.for_delivery(reply.holding.message, bytes);
                 Some(GetReply { bytes: bytes.to_vec(), ..reply })
             }
         })

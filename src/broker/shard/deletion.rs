@@ -41,7 +41,7 @@ impl Replicas {
         }
     }
 
-    /// The last consumer of a queue that is to go with it has gone; the leader of this term lets nobody else begin.
+    /// Deletes a queue that has expired, or goes with its last consumer. The leader of this term lets nobody begin to consume it.
     pub(super) async fn delete_deserted(&self, shard: u32, queue: QueueId, term: u64) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {

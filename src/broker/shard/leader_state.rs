@@ -18,6 +18,7 @@ use super::{
     doubt::Doubt,
     entry_cache::{EntryCache, detached},
     missed::{Holders, Missed},
+    rules::{AgreedTime, Rules},
     unread::Unread,
 };
 
@@ -54,6 +55,7 @@ pub(super) struct LeaderState {
     looks_short: Option<u32>,
     /// Nodes whose consumers are attached, or hold something.
     pub(super) nodes: BTreeSet<NodeId>,
+    pub(super) rules: Rules,
     pub(super) bodies: EntryCache,
     /// Nodes that were asked to tell anew what their consumers hold.
     pub(super) doubts: BTreeMap<NodeId, Doubt>,
@@ -72,7 +74,7 @@ pub(super) struct LeaderState {
 }
 
 impl LeaderState {
-    pub(super) fn new(term: u64, awaited: BTreeSet<NodeId>) -> Self {
+    pub(super) fn new(term: u64, awaited: BTreeSet<NodeId>, time: AgreedTime) -> Self {
         Self {
             term,
             dispatchers: HashMap::new(),
@@ -86,6 +88,7 @@ impl LeaderState {
             is_paused: false,
             looks_short: None,
             nodes: BTreeSet::new(),
+            rules: Rules::new(time),
             bodies: EntryCache::default(),
             doubts: BTreeMap::new(),
             unread: Unread::default(),
@@ -154,6 +157,7 @@ impl LeaderState {
     /// Nodes that are missed have all of their time again: it may have been this leader that was cut off when it looked last.
     pub(super) fn forget_looks(&mut self) {
         self.deserted.clear();
+        self.rules.forget_unused();
         self.unheard.values_mut().for_each(|was_unheard| *was_unheard = false);
         self.missed.forget_looks();
         self.holders.forget_looks();
@@ -187,7 +191,11 @@ impl LeaderState {
         let mut touched: Vec<QueueId> = Vec::new();
         for effect in effects {
             let queue = match *effect {
-                Effect::Enqueued { queue, .. } | Effect::Configured { queue } => queue,
+                Effect::Enqueued { queue, .. } => queue,
+                Effect::Configured { queue } => {
+                    self.rules.configured(queue);
+                    queue
+                }
                 Effect::Unlocked { queue, message } => {
                     self.let_go(queue, |dispatcher| dispatcher.unlocked(message));
                     queue
@@ -222,6 +230,7 @@ impl LeaderState {
                 }
                 Effect::Deleted { queue } => {
                     self.unread.remove(queue);
+                    self.rules.deleted(queue);
                     for key in self.dispatchers.remove(&queue).iter().flat_map(Dispatcher::keys) {
                         act(Action::Cancel { to: key });
                     }
@@ -298,7 +307,9 @@ impl LeaderState {
         if !self.awaited.is_empty() || self.is_paused {
             return;
         }
-        let (Some(dispatcher), Some(queue)) = (self.dispatchers.get_mut(&id), machine.queue(id)) else { return };
+        let Some(queue) = machine.queue(id) else { return };
+        let time = if queue.has_rules() { self.advance(id, machine) } else { None };
+        let Some(dispatcher) = self.dispatchers.get_mut(&id) else { return };
         let mut out: Vec<Dispatched> = Vec::new();
         let mut unread = None;
         while let Some(Wanted { message, place }) =
@@ -317,6 +328,9 @@ impl LeaderState {
                  mirror leads that has it (ferrymq ctl drain this broker, and look at its disk)"
             );
             dispatcher.pass_over(message);
+        }
+        if queue.has_rules() {
+            self.enforce(shard, (id, queue), time, act);
         }
         self.deliver(shard, id, out, act);
         if let Some((message, entry)) = unread {

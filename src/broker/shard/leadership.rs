@@ -51,6 +51,7 @@ impl Replicas {
     pub(super) fn announce_leadership(self: &Arc<Self>, shard: u32, term: u64) {
         tracing::info!(node = self.local.id(), shard, term, "leads");
         self.shards.counters().add(Count::ElectionsWon, 1);
+        self.start_rules(shard, term);
         // Not by `Leads`, which leaves out shards that have not begun.
         self.shards.on_leader(shard, term, self.local.id());
         self.tell_all_leads();

@@ -5,8 +5,12 @@
 //! | `replicas.rs` | [`Replicas`]: the replicas that are open on this node |
 //! | `state.rs` | [`ShardState`]: the replicated machine, and the dispatchers while this replica leads |
 //! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
+//! | `state/get.rs` | single messages for gets |
 //! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
 //! | `leader_state.rs`, `entry_cache.rs` | what a leader knows and does not replicate; entries of the log in memory |
+//! | `rules.rs`, `state/rules.rs` | the leader enforces time to live and lengths, keeps the active consumer, and lets queues expire |
+//! | `timers.rs` | when it must look at a queue again |
+//! | `configuring.rs` | it keeps the attributes of its queues equal to the catalogue's |
 //! | `unread.rs` | queues that wait for an entry to be read |
 //! | `doubt.rs` | what a leader doubts of a node after a connection broke |
 //! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
@@ -31,6 +35,7 @@ mod action;
 mod auto_delete;
 mod batcher;
 mod compaction;
+mod configuring;
 mod consuming;
 mod deletion;
 mod doubt;
@@ -48,7 +53,9 @@ mod reconcile;
 mod replica;
 mod replicas;
 mod reports;
+mod rules;
 mod state;
+mod timers;
 mod unread;
 
 pub(crate) use batcher::Batcher;

@@ -1,7 +1,9 @@
 //! The replicated machine of a shard, and the hand-outs while this replica leads.
 
 mod claims;
+mod get;
 mod renewal;
+mod rules;
 
 use std::{
     collections::BTreeSet,
@@ -13,8 +15,7 @@ use bytes::Bytes;
 use ferrymq_catalogue::OUTGROWN;
 use ferrymq_pages::PageStore;
 use ferrymq_queue::{
-    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, Location, QueueId, SavedShard, ShardMachine,
-    Unsettled,
+    Consumer, ConsumerKey, Dispatcher, Effects, EntryMetadata, InFlight, QueueId, SavedShard, ShardMachine, Unsettled,
 };
 use ferrymq_replication::{Applied, Machine, NodeId, State, StateReader};
 
@@ -22,14 +23,15 @@ use super::{
     action::{Act, follow_outbound},
     leader_state::LeaderState,
     logs::Logs,
+    rules::AgreedTime,
 };
 use crate::{
     admin::QueueTotals,
     gateway::Only,
-    link::{Attachment, GetReply, QueueCounts},
+    link::{Attachment, QueueCounts},
 };
 
-pub(crate) use self::renewal::Renewal;
+pub(crate) use self::{get::Taken, renewal::Renewal};
 
 /// Messages as they are handed out, each encoded.
 pub(crate) type Handed = Vec<(Unsettled, Bytes)>;
@@ -78,16 +80,6 @@ impl Purge {
     }
 }
 
-/// What a get took.
-pub(crate) enum Taken {
-    /// There was nothing.
-    Nothing,
-    /// A message, with its content.
-    Message(GetReply),
-    /// A message, whose content is to be read from here.
-    Elsewhere(GetReply, Location),
-}
-
 /// A shard's state on this node.
 pub(crate) struct ShardState {
     shard: u32,
@@ -95,11 +87,19 @@ pub(crate) struct ShardState {
     lead: Option<LeaderState>,
     logs: Logs,
     act: Box<Act>,
+    time: AgreedTime,
 }
 
 impl ShardState {
     pub(crate) fn new(shard: u32, act: Box<Act>, pages: Option<Arc<dyn PageStore>>) -> Self {
-        Self { shard, machine: ShardMachine::new(pages), lead: None, logs: Logs::default(), act }
+        Self {
+            shard,
+            machine: ShardMachine::new(pages),
+            lead: None,
+            logs: Logs::default(),
+            time: Arc::new(|| None),
+            act,
+        }
     }
 
     pub(crate) fn machine(&self) -> &ShardMachine {
@@ -116,7 +116,7 @@ impl ShardState {
 
     /// This replica leads from now on; these nodes are to say first what they hold.
     pub(crate) fn lead(&mut self, term: u64, awaited: BTreeSet<NodeId>) {
-        self.lead = Some(LeaderState::new(term, awaited));
+        self.lead = Some(LeaderState::new(term, awaited, self.time.clone()));
     }
 
     /// This replica leads no more.
@@ -137,10 +137,7 @@ impl ShardState {
         tracing::info!(shard = self.shard, term, "a majority of a shard's mirrors answers again");
         lead.is_paused = false;
         lead.forget_looks();
-        let queues: Vec<QueueId> = lead.dispatchers.keys().copied().collect();
-        for queue in queues {
-            self.dispatch(queue);
-        }
+        self.dispatch_each();
     }
 
     /// Whether this replica leads and has paused: its queues may be others by now than it knows.
@@ -182,6 +179,7 @@ impl ShardState {
         let Some(dispatcher) = lead.dispatchers.get_mut(&id) else { return };
         if dispatcher.detach(key) {
             lead.leave(self.shard, id, &self.machine, &*self.act);
+            self.note_use(queue);
         }
     }
 
@@ -190,6 +188,8 @@ impl ShardState {
     pub(crate) fn find_deserted_or_wait_for(&mut self, running: &BTreeSet<NodeId>) {
         let Some(lead) = self.lead.as_mut() else { return };
         lead.holders.look(running);
+        lead.unheard.keys().for_each(|node| lead.rules.not_heard(*node));
+        lead.rules.note_running(running);
         if !lead.puts_off_look(running) {
             self.find_deserted();
         }
@@ -281,40 +281,6 @@ impl ShardState {
             give(dispatcher);
             self.dispatch(id);
         }
-    }
-
-    /// Takes a message for a get; `None` where this replica does not lead, or has paused. A get that asks again is given what it took.
-    ///
-    /// `None` also where it was meant for the leader of an earlier term; 0 is for any. Another leader may have answered it
-    /// meanwhile, and nobody would give back what it took here.
-    pub(crate) fn get(&mut self, key: ConsumerKey, queue: u64, again: bool, meant_for: u64) -> Option<Taken> {
-        let lead = self.lead.as_mut().filter(|lead| meant_for == 0 || meant_for >= lead.term)?;
-        if !lead.awaited.is_empty() || lead.is_paused {
-            return None;
-        }
-        let Some((id, queue)) = find(&self.machine, queue) else { return Some(Taken::Nothing) };
-        let dispatcher = lead.dispatcher_for(key.node, id);
-        let taken = dispatcher.taken(key).filter(|_| again).or_else(|| dispatcher.take(queue, key));
-        let remaining = dispatcher.ready(queue);
-        tracing::trace!(shard = self.shard, ?key, again, ?taken, "a get takes");
-        let Some((holding, place)) = taken.and_then(|holding| Some((holding, queue.place(holding.message)?))) else {
-            return Some(Taken::Nothing);
-        };
-        let term = lead.term;
-        let reply = |bytes| GetReply { term, holding, bytes, remaining };
-        Some(match lead.bodies.message(&self.machine, id, place) {
-            Some(bytes) => Taken::Message(reply(bytes.to_vec())),
-            None => Taken::Elsewhere(reply(Vec::new()), place),
-        })
-    }
-
-    /// A get was given up: gives what it took, where that is not on its way back already.
-    pub(crate) fn given_up(&mut self, get: ConsumerKey, queue: u64) -> Option<Lost> {
-        let lead = self.lead.as_mut()?;
-        let queue = QueueId::new(queue)?;
-        let dispatcher = lead.dispatchers.get_mut(&queue)?;
-        let taken = dispatcher.taken(get).filter(|taken| dispatcher.holder_gone(*taken))?;
-        Some(Lost { node: get.node, term: lead.term, held: vec![(queue, vec![taken])] })
     }
 
     /// These entries of the log were read, for the leader of this term: the first that it asked for, and some that follow. One
@@ -433,6 +399,7 @@ impl ShardState {
         if let Some(was_unheard) = lead.unheard.remove(&node) {
             lead.missed.unheard(node, was_unheard);
         }
+        lead.rules.not_heard(node);
         lead.doubts.remove(&node);
         lead.nodes.remove(&node);
         let mut all = self.dispatch_all();
@@ -448,7 +415,7 @@ impl ShardState {
         let mut lost = Vec::new();
         if !std::mem::replace(&mut lead.has_begun, true) {
             let held = self.machine.queues().filter_map(|(id, queue)| {
-                if queue.passed() == 0 && !lead.dispatchers.contains_key(&id) {
+                if queue.passed() == 0 && !queue.has_rules() && !lead.dispatchers.contains_key(&id) {
                     return None;
                 }
                 let orphans = lead.dispatchers.entry(id).or_default().orphans(queue, ORPHANS);
@@ -456,8 +423,7 @@ impl ShardState {
             });
             lost.push(Lost { node: 0, term: lead.term, held: held.collect() });
         }
-        let queues: Vec<QueueId> = lead.dispatchers.keys().copied().collect();
-        queues.into_iter().for_each(|queue| self.dispatch(queue));
+        self.dispatch_each();
         lost
     }
 

@@ -89,6 +89,8 @@ impl ShardState {
             }
         }
         let under_way: HashMap<u64, Window> = claims.under_way.into_iter().collect();
+        // The oldest first: single active consumers take over in that order.
+        claims.attachments.sort_unstable_by_key(|attachment| attachment.consumer);
         for attachment in claims.attachments {
             let under_way = InFlight::of(under_way.get(&attachment.consumer).copied().unwrap_or_default());
             let attached = find(&self.machine, attachment.queue)
@@ -100,6 +102,7 @@ impl ShardState {
         }
         lead.awaited.remove(&node);
         lead.unheard.remove(&node);
+        lead.rules.heard(node);
         lead.missed.told(node);
         lead.holders.told(node);
         let missing = if is_settled { missing(node, &claims.getting, &lead.dispatchers) } else { BTreeMap::new() };

@@ -6,6 +6,7 @@ mod locking;
 mod lost_answers;
 mod pacing;
 mod purging;
+mod rules;
 
 use std::sync::{OnceLock, Weak};
 
@@ -29,6 +30,8 @@ struct Told {
     delivered: Mutex<Vec<(u64, u64, bool)>>,
     read: Mutex<Vec<u64>>,
     deserted: Mutex<Vec<QueueId>>,
+    expired: Mutex<Vec<u64>>,
+    activated: Mutex<Vec<ConsumerKey>>,
     gone: Mutex<Vec<ConsumerKey>>,
 }
 
@@ -39,6 +42,8 @@ fn recording(told: Arc<Told>) -> Box<Act> {
             let delivered = messages.into_iter().map(|(held, _)| (to.node, held.message, held.returns > 0));
             told.delivered.lock().unwrap().extend(delivered);
         }
+        Action::Activate { to, .. } => told.activated.lock().unwrap().push(to),
+        Action::Enforce { found, .. } => told.expired.lock().unwrap().extend(found.expired),
         Action::Cancel { to } => told.gone.lock().unwrap().push(to),
         Action::Forward { .. } | Action::Count { .. } => {}
         Action::ReadEntries { entries, .. } => told.read.lock().unwrap().extend(entries),

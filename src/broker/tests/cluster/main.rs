@@ -48,6 +48,7 @@ mod queues;
 mod reads;
 mod recovering;
 mod restores;
+mod rules;
 mod shortages;
 mod sources;
 mod space;

@@ -9,10 +9,11 @@ use super::{
 use crate::{Queue, rules::Rules};
 
 impl Dispatcher {
-    /// Sets the time, which never runs back: [`ShardMachine::now`](crate::ShardMachine::now). For a queue that
+    /// Sets the time: [`ShardMachine::now`](crate::ShardMachine::now). It may run back, or a clock that was wrong once would expire
+    /// all new messages. For a queue that
     /// [has rules](Queue::has_rules), call this before each dispatch or get, and [`Dispatcher::enforce`] behind it.
     pub fn advance(&mut self, now: u64) {
-        self.now = self.now.max(now);
+        self.now = now;
     }
 
     /// Hides and returns what has expired or is beyond the queue's length. The leader must know who holds what, and must have

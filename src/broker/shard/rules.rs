@@ -1,0 +1,179 @@
+//! What a leader does only for queues with rules: it removes what has expired or overflows, announces the single active consumer,
+//! and deletes queues that nobody uses. None of this state is replicated.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use ferrymq_queue::{ConsumerKey, Queue, QueueId, ShardMachine};
+use ferrymq_replication::NodeId;
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    action::{Act, Action},
+    leader_state::LeaderState,
+    timers::Timers,
+};
+use crate::link::Activation;
+
+/// Milliseconds by which a shard's last stamp may be ahead of the agreed time. A later one came from a wrong clock.
+const BELIEVED_AHEAD: u64 = 10_000;
+/// How soon a leader looks again while it does not know the time, or who consumes.
+const LOOK_AGAIN: Duration = Duration::from_millis(500);
+
+/// Returns the milliseconds since 1970 that most brokers agree on; none while too few have told their time.
+pub(super) type AgreedTime = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+
+/// What a leader keeps of one queue with rules.
+#[derive(Default)]
+struct QueueRules {
+    /// Whether its messages may expire; none until the catalogue was asked. The machine cannot tell a log from a queue.
+    is_enforced: Option<bool>,
+    /// Since when a queue that expires has had no consumer, declaration or get.
+    unused_since: Option<Instant>,
+    /// The active consumer whose node was told so.
+    announced: Option<ConsumerKey>,
+    /// The consumer that earlier leaders activated last, until this one dispatches.
+    inherited: Option<(Activation, ConsumerKey)>,
+}
+
+/// What a leader keeps of all queues with rules.
+pub(super) struct Rules {
+    time: AgreedTime,
+    queues: BTreeMap<QueueId, QueueRules>,
+    pub(super) timers: Timers,
+    /// Queues that are to be compared with the catalogue.
+    pub(super) to_compare: BTreeSet<QueueId>,
+    /// Changes when there are more of them, and closes when the leadership ends.
+    pub(super) more_to_compare: watch::Sender<()>,
+    activations: u64,
+    /// Nodes that have not told who consumes there, and whether each was known to run at the last look.
+    silent: BTreeMap<NodeId, bool>,
+}
+
+impl Rules {
+    pub(super) fn new(time: AgreedTime) -> Self {
+        Self {
+            time,
+            queues: BTreeMap::new(),
+            timers: Timers::default(),
+            to_compare: BTreeSet::new(),
+            more_to_compare: watch::Sender::default(),
+            activations: 0,
+            silent: BTreeMap::new(),
+        }
+    }
+
+    fn compare(&mut self, queue: QueueId) {
+        if self.to_compare.insert(queue) {
+            self.more_to_compare.send_replace(());
+        }
+    }
+
+    /// Notes that a queue has another configuration, which may be an outdated one that came late.
+    pub(super) fn configured(&mut self, queue: QueueId) {
+        self.used(queue);
+        self.compare(queue);
+    }
+
+    pub(super) fn deleted(&mut self, queue: QueueId) {
+        self.queues.remove(&queue);
+        self.timers.remove(queue);
+    }
+
+    pub(super) fn set_enforced(&mut self, queue: QueueId, is_enforced: bool) {
+        self.queues.entry(queue).or_default().is_enforced = Some(is_enforced);
+    }
+
+    /// Restarts the time after which a queue expires.
+    pub(super) fn used(&mut self, queue: QueueId) {
+        if let Some(since) = self.queues.get_mut(&queue).and_then(|it| it.unused_since.as_mut()) {
+            *since = Instant::now();
+        }
+    }
+
+    /// Restarts it for all queues with their next dispatch, as no client could use them.
+    pub(super) fn forget_unused(&mut self) {
+        self.queues.values_mut().for_each(|queue| queue.unused_since = None);
+    }
+
+    pub(super) fn was_active(&mut self, queue: QueueId, key: ConsumerKey, activation: Activation) {
+        let inherited = &mut self.queues.entry(queue).or_default().inherited;
+        *inherited = (*inherited).max(Some((activation, key)));
+    }
+
+    pub(super) fn not_heard(&mut self, node: NodeId) {
+        self.silent.entry(node).or_default();
+    }
+
+    /// Notes that a node has told who consumes there. It may have missed announcements, so they are repeated.
+    pub(super) fn heard(&mut self, node: NodeId) {
+        self.silent.remove(&node);
+        for queue in self.queues.values_mut() {
+            queue.announced.take_if(|key| key.node == node);
+        }
+    }
+
+    pub(super) fn note_running(&mut self, running: &BTreeSet<NodeId>) {
+        self.silent.iter_mut().for_each(|(node, runs)| *runs = running.contains(node));
+    }
+}
+
+impl LeaderState {
+    /// Readies the dispatcher of a queue with rules for a dispatch or a get. Returns the agreed time.
+    pub(super) fn advance(&mut self, id: QueueId, machine: &ShardMachine) -> Option<u64> {
+        let dispatcher = self.dispatchers.entry(id).or_default();
+        if let Some((_, key)) = self.rules.queues.get_mut(&id).and_then(|it| it.inherited.take()) {
+            dispatcher.keep_active(key);
+        }
+        let time = (self.rules.time)()?;
+        let stamped = machine.now(time);
+        dispatcher.advance(if stamped - time <= BELIEVED_AHEAD { stamped } else { time });
+        Some(time)
+    }
+
+    /// Applies a queue's rules behind a dispatch at this time, before its deliveries go out, and sets its timer.
+    pub(super) fn enforce(&mut self, shard: u32, (id, queue): (QueueId, &Queue), time: Option<u64>, act: &Act) {
+        let Some(dispatcher) = self.dispatchers.get_mut(&id) else { return };
+        let known = self.rules.queues.entry(id).or_default();
+        match queue.config().map(|_| true).or(known.is_enforced) {
+            Some(true) => {}
+            Some(false) => return,
+            None => return self.rules.compare(id),
+        }
+        if let Some(to) = dispatcher.active()
+            && known.announced.replace(to) != Some(to)
+        {
+            self.rules.activations += 1;
+            act(Action::Activate { to, activation: Activation { term: self.term, number: self.rules.activations } });
+        }
+        let found = dispatcher.enforce(queue);
+        if let Some(deadline) = found.deadline {
+            let within = time.map_or(LOOK_AGAIN, |time| Duration::from_millis(deadline.saturating_sub(time).max(1)));
+            self.rules.timers.set(id, within);
+        }
+        if !found.is_empty() {
+            act(Action::Enforce { shard, term: self.term, queue: id, found });
+        }
+        if let Some(left) = self.until_expiry(id, queue) {
+            self.rules.timers.set(id, left);
+        }
+    }
+
+    /// Returns how long a queue stays at least; zero where it has expired, and none while it cannot expire.
+    pub(super) fn until_expiry(&mut self, id: QueueId, queue: &Queue) -> Option<Duration> {
+        let expires = Duration::from_millis(queue.config()?.attributes.expires?);
+        let is_consumed = self.dispatchers.get(&id).is_some_and(|dispatcher| dispatcher.consumers() > 0);
+        let is_unknown =
+            self.is_paused || self.may_have_untold_consumer(id) || self.rules.silent.values().any(|runs| *runs);
+        let least = if self.is_closing(id) { LOOK_AGAIN } else { Duration::ZERO };
+        let since = &mut self.rules.queues.entry(id).or_default().unused_since;
+        if is_consumed || is_unknown {
+            *since = None;
+            return (!is_consumed).then_some(LOOK_AGAIN);
+        }
+        Some(expires.saturating_sub(since.get_or_insert_with(Instant::now).elapsed()).max(least))
+    }
+}

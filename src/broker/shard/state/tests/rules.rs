@@ -1,0 +1,75 @@
+//! Rules of queues under wrong clocks, and with nodes that are not heard.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use ferrymq_core::{QueueAttributes, QueueName, VirtualHostName};
+use ferrymq_queue::QueueConfig;
+
+use super::*;
+use crate::link::{Activation, ActiveConsumer};
+
+/// Returns a shard with one message that came at time 1, what its leader does, and its clock; 0 is an unknown time.
+fn shard_with(attributes: QueueAttributes) -> (ShardState, Arc<Told>, Arc<AtomicU64>) {
+    let (told, clock) = (Arc::new(Told::default()), Arc::new(AtomicU64::new(1)));
+    let time = clock.clone();
+    let time = move || Some(time.load(Ordering::Relaxed)).filter(|time| *time > 0);
+    let mut state = ShardState::new(1, recording(told.clone()), None).with_time(Arc::new(time));
+    let (virtual_host, name) = (VirtualHostName::root(), QueueName::new("q").unwrap());
+    apply(&mut state, 1, |commands| {
+        commands.configure(QUEUE, &QueueConfig { revision: 1, virtual_host, name, attributes }, None);
+        commands.put(&[QUEUE.into()], &message(1));
+    });
+    state.lead(2, BTreeSet::from([1]));
+    (state, told, clock)
+}
+
+async fn pass(state: &mut ShardState, seconds: u64) {
+    for _ in 0..seconds {
+        tokio::time::advance(Duration::from_secs(1)).await;
+        state.fire_timer(true);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_a_stamp_from_a_wrong_clock_nor_an_unknown_time_expires_a_message() {
+    let (mut state, told, clock) = shard_with(QueueAttributes { message_ttl: Some(1000), ..<_>::default() });
+    state.apply(Applied { index: 2, term: 1, time: 3_600_000 }, Bytes::new(), &mut Vec::new());
+    state.claim(1, 2, Claims::default());
+    for (time, expired) in [(0, 0), (1000, 0), (1001, 1)] {
+        clock.store(time, Ordering::Relaxed);
+        pass(&mut state, 2).await;
+        assert_eq!(told.expired.lock().unwrap().len(), expired, "at {time}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_does_not_expire_while_a_node_runs_that_has_not_told_of_its_consumers() {
+    let (mut state, told, _) = shard_with(QueueAttributes { expires: Some(3000), ..<_>::default() });
+    state.not_heard(BTreeSet::from([2]));
+    state.claim(1, 2, Claims::default());
+    for _ in 0..20 {
+        pass(&mut state, 5).await;
+        state.find_deserted_or_wait_for(&BTreeSet::from([2]));
+    }
+    state.claim(2, 2, Claims::default());
+    for _ in 0..3 {
+        pass(&mut state, 2).await;
+        state.note_use(QUEUE.get());
+    }
+    assert!(told.deserted.lock().unwrap().is_empty());
+    pass(&mut state, 10).await;
+    assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[test]
+fn a_new_leader_keeps_the_consumer_that_was_activated_last() {
+    let (mut state, told, _) = shard_with(QueueAttributes { single_active_consumer: Some(true), ..<_>::default() });
+    let active =
+        |consumer, number| ActiveConsumer { queue: QUEUE.get(), consumer, activation: Activation { term: 1, number } };
+    state.were_active(1, 2, vec![active(8, 2), active(9, 1)]);
+    state.claim(1, 2, Claims { attachments: (7..=9).map(attachment).collect(), ..Claims::default() });
+    assert_eq!(*told.activated.lock().unwrap(), [ConsumerKey { node: 1, consumer: 8 }]);
+}

@@ -1,0 +1,210 @@
+//! Rules of queues: time to live, lengths, order, delivery limits, single active consumers and expiry.
+
+use std::time::{Duration, Instant};
+
+use ferrymq_core::{
+    Annotations, Confirmation, Delivery, Event, Message, Order, Overflow, QueueAttributes, QueueDeclaration, QueueType,
+    Refusal, RoutingKey, Session as _, Settlement, Tag,
+};
+
+use crate::{Client, Cluster, bodies, in_time, message, queue};
+
+async fn declare(client: &Client, name: &str, set: impl FnOnce(&mut QueueAttributes)) {
+    let mut declaration: QueueDeclaration = queue(name);
+    set(&mut declaration.attributes);
+    client.session.declare_queue(declaration).await.unwrap();
+}
+
+fn annotated(queue: &str, body: &str, set: impl FnOnce(&mut Annotations)) -> Message {
+    let mut annotations = Annotations::default();
+    set(&mut annotations);
+    Message { annotations: annotations.boxed(), ..message(queue, body) }
+}
+
+/// Publishes all at once, and returns for each whether it was acked.
+async fn publish(client: &mut Client, messages: impl IntoIterator<Item = Message>) -> Vec<bool> {
+    let mut acked = Vec::new();
+    for (sequence, message) in (1..).zip(messages) {
+        client.session.publish(message, None, Some(Tag { channel: 1, sequence })).await.unwrap();
+        acked.push(None);
+    }
+    while acked.contains(&None) {
+        if let Event::Confirms { confirms, .. } = client.events.recv().await.unwrap() {
+            for (sequence, outcome) in confirms {
+                assert_eq!(acked[sequence as usize - 1].replace(outcome == Confirmation::Stored), None);
+            }
+        }
+    }
+    acked.into_iter().flatten().collect()
+}
+
+async fn get(client: &Client, name: &str) -> Option<Delivery> {
+    client.session.get(&queue(name).name).await.unwrap().map(|gotten| gotten.delivery)
+}
+
+/// Gets all that is ready, and keeps holding it.
+async fn get_all(client: &Client, name: &str) -> Vec<String> {
+    let mut all = Vec::new();
+    while let Some(delivery) = get(client, name).await {
+        all.push(delivery);
+    }
+    bodies(&all)
+}
+
+/// Fails the next delivery, and returns its delivery count.
+async fn fail(client: &Client, name: &str) -> Option<u32> {
+    let delivery = get(client, name).await?;
+    client.session.settle(&[delivery.id], Settlement::Fail);
+    Some(delivery.message.annotations.map_or(0, |it| it.delivery_count))
+}
+
+/// Waits until the shards have so many messages, without using a queue.
+async fn until_stored(cluster: &Cluster, messages: u64) {
+    let stored = || {
+        cluster
+            .nodes
+            .iter()
+            .flatten()
+            .map(|node| node.statistics().queues)
+            .map(|it| it.ready + it.unacknowledged)
+            .sum::<u64>()
+    };
+    crate::until("messages are removed", || stored() == messages).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn messages_expire_by_their_own_time_to_live_and_by_that_of_their_queue_but_not_while_they_are_held() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        client.declare("plain").await;
+        publish(&mut client, [annotated("plain", "short", |it| it.ttl = Some(50)), message("plain", "stays")]).await;
+        until_stored(&cluster, 1).await;
+
+        declare(&client, "zero", |it| it.message_ttl = Some(0)).await;
+        let mut consumer = cluster.client(0).await;
+        consumer.consume("zero", 1).await;
+        publish(&mut client, ["held", "no room"].map(|body| message("zero", body))).await;
+        let held = consumer.receive(1).await;
+        assert_eq!(bodies(&held), ["held"]);
+        until_stored(&cluster, 2).await;
+        consumer.session.settle(&[held[0].id], Settlement::Requeue);
+        until_stored(&cluster, 1).await;
+        assert_eq!(get_all(&client, "plain").await, ["stays"]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_queue_drops_its_head_or_nacks_just_what_it_refuses_also_beside_other_queues() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        for ordinal in 0..2 {
+            let mut client = cluster.client(ordinal).await;
+            declare(&client, "drops", |it| it.max_length = Some(2)).await;
+            declare(&client, "full", |it| {
+                (it.max_length_bytes, it.overflow) = (Some(2), Some(Overflow::RejectPublish))
+            })
+            .await;
+            let to_both = |body| annotated("drops", body, |it| it.cc = vec![RoutingKey::new("full").unwrap()]);
+            assert_eq!(publish(&mut client, ["a", "long", "b", "c"].map(to_both)).await, [true, false, true, false]);
+            assert_eq!(get_all(&client, "drops").await, ["b", "c"]);
+            get(&client, "full").await.unwrap();
+            assert_eq!(publish(&mut client, ["d", "e"].map(|body| message("full", body))).await, [true, false]);
+            assert_eq!(get_all(&client, "full").await, ["b", "d"]);
+            for name in ["drops", "full"] {
+                client.session.delete_queue(&queue(name).name, false, false).await.unwrap();
+            }
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn order_failures_and_timers_outlast_a_restart() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        declare(&client, "order", |it| (it.max_priority, it.order) = (Some(5), Some(Order::Lifo))).await;
+        declare(&client, "limit", |it| it.delivery_limit = Some(2)).await;
+        declare(&client, "ttl", |it| it.message_ttl = Some(700)).await;
+        declare(&client, "delay", |it| it.delay = Some(1000)).await;
+        let ranked = |(body, priority)| annotated("order", body, |it| it.priority = Some(priority));
+        publish(&mut client, [("a", 9), ("b", 0), ("c", 5), ("d", 0)].map(ranked)).await;
+        let published = Instant::now();
+        publish(&mut client, ["limit", "ttl", "delay"].map(|name| message(name, "m"))).await;
+        assert_eq!(fail(&client, "limit").await, Some(0));
+        assert_eq!(client.messages("limit").await, Ok(1));
+        drop(client);
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+
+        let mut client = cluster.client(0).await;
+        client.consume("delay", 1).await;
+        client.receive(1).await;
+        assert!(published.elapsed() >= Duration::from_millis(999));
+        assert_eq!(get_all(&client, "order").await, ["c", "a", "d", "b"]);
+        for count in [Some(1), Some(2), None] {
+            assert_eq!(fail(&client, "limit").await, count);
+        }
+        until_stored(&cluster, 5).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_active_consumer_stays_active_under_a_new_leader_and_the_next_takes_over_when_it_leaves() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let mut scout = cluster.client(0).await;
+        declare(&scout, "q", |it| (it.queue_type, it.single_active_consumer) = (Some(QueueType::Quorum), Some(true)))
+            .await;
+        assert!(matches!(scout.session.get(&queue("q").name).await, Err(Refusal::Precondition { .. })));
+        scout.publish("q", "first").await;
+        scout.consume("q", 1).await;
+        let id = scout.receive(1).await[0].id;
+        assert_eq!(scout.session.consumer_timeout(id), Some(Duration::from_secs(30 * 60)));
+        drop(scout);
+        let view = cluster.healthy_view().await;
+        let leader = view.shards.iter().find(|shard| shard.id == id.shard).unwrap().leader.unwrap() as usize - 1;
+
+        let mut active = cluster.client((leader + 1) % 3).await;
+        let mut next = cluster.client((leader + 2) % 3).await;
+        let consumer = active.consume("q", 1).await;
+        next.consume("q", 1).await;
+        for body in ["first", "second", "third"] {
+            let delivered = active.receive(1).await;
+            assert_eq!(bodies(&delivered), [body]);
+            active.accept(&delivered);
+            if body == "first" {
+                assert_eq!(active.messages("q").await, Ok(0));
+                cluster.stop(leader).await;
+                publish(&mut next, ["second", "third"].map(|body| message("q", body))).await;
+            }
+        }
+        active.session.cancel(consumer).await;
+        active.publish("q", "last").await;
+        assert_eq!(bodies(&next.receive(1).await), ["last"]);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_expires_with_its_messages_unless_it_has_a_consumer() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        declare(&client, "used", |it| it.expires = Some(700)).await;
+        let consumer = client.consume("used", 1).await;
+        declare(&client, "unused", |it| it.expires = Some(700)).await;
+        publish(&mut client, ["used", "unused"].map(|name| message(name, "m"))).await;
+        until_stored(&cluster, 1).await;
+        assert!(matches!(client.messages("unused").await, Err(Refusal::NotFound { .. })));
+        assert_eq!(client.messages("used").await, Ok(0));
+        client.session.cancel(consumer).await;
+        until_stored(&cluster, 0).await;
+        client.declare("used").await;
+    })
+    .await;
+}
