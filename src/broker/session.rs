@@ -7,6 +7,7 @@
 //! | `bindings.rs` | binds and unbinds queues and exchanges |
 //! | `changing.rs` | proposes these changes to the catalogue |
 //! | `routing.rs` | finds the destinations of a message |
+//! | `rules.rs` | applies the rules of queues that need no leader |
 //! | `lists.rs` | bounds the lists of queues that waiting publishes keep |
 
 mod bindings;

@@ -77,7 +77,6 @@ impl Session {
         if queue.exclusive {
             self.node.own(self.number, id, name.as_str(), queue.auto_delete);
         }
-        self.node.shards.configure_first(id, shard);
         if !made {
             return self.declared_again(queue, &place).await;
         }
