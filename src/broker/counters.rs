@@ -33,6 +33,8 @@ pub(crate) enum Count {
     DiedOfDeliveryLimit,
     OutboundDropped,
     LoginsRefused,
+    TransactionsCommitted,
+    TransactionsFailed,
     ElectionsWon,
 }
 

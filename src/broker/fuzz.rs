@@ -159,10 +159,10 @@ pub fn said_by_nodes() -> Vec<Vec<u8>> {
         CommandResult::Full { queue: QueueId::MIN, ordinals: Numbers::of(&[0, 2]) },
         CommandResult::Transaction { id, state: TransactionState::Prepared { entry: 9 } },
     ];
-    let answered = Notice::Answered { shard: 3, run: 1, sequence: 8, missed: Vec::new(), results };
+    let answered = Notice::Answered { shard: 3, run: 1, sequence: 8, missed: Vec::new(), results, time: 1 };
     let calls =
         [Call::Count { shard: 3, queues: vec![7], for_client: true }, Call::Report].map(|call| (1, encode(&call)));
-    let tells = [Tell::Submit { shard: 3, request }, Tell::Notice(notice), Tell::Notice(answered)]
+    let tells = [Tell::Submit { shard: 3, request, time: 1 }, Tell::Notice(notice), Tell::Notice(answered)]
         .map(|tell| (2, tell.encode()));
     // The group and what kind of request it is come before it.
     let to_replica = |message: Bytes| (0, [&[3, 0, 0, 0, 1][..], &message[..]].concat().into());

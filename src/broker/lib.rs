@@ -22,6 +22,7 @@
 //! | `metadata/` | `CatalogueClient` | `catalogue` | reads the catalogue and proposes changes; levels |
 //! | `gateway/` | `ShardClient` | `shards` | requests to any shard; confirms, consumers, backpressure |
 //! | `shard/` | `Replicas` | `replicas` | the replicas on this node, and the work of a leader |
+//! | `transactions/` | `Transactions` | `transactions` | two-phase commit, and its recovery by leaders |
 //! | `clients/` | `Sessions` | `sessions` | logins, open sessions, exclusive queues, readers of logs |
 //! | `archiving/` | `Backups` | `backups` | archive, backup, restore |
 //! | `lifecycle/` | `Lifecycle` | `lifecycle` | form, join, reconcile, transfer leadership, recover |
@@ -62,11 +63,12 @@ mod session;
 mod settings;
 mod shard;
 mod timeouts;
+mod transactions;
 
 pub use admin::{
     Binding, DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueInTopic, QueueTotals, QueueView,
-    ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, User, UserDeclared,
-    UserPermission, UserRefusal, UserView,
+    ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, TransactionCounts, User,
+    UserDeclared, UserPermission, UserRefusal, UserView,
 };
 pub use archiving::{
     ArchiveFigures, ArchiveOpener, Archiving, BackupState, BackupView, LAG_BOUNDS as ARCHIVE_LAG_BOUNDS, RestoreTarget,

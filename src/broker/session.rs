@@ -8,10 +8,12 @@
 //! | `changing.rs` | proposes these changes to the catalogue |
 //! | `routing.rs` | finds the destinations of a message |
 //! | `rules.rs` | applies the rules of queues that need no leader |
+//! | `committing.rs` | commits transactions |
 //! | `lists.rs` | bounds the lists of queues that waiting publishes keep |
 
 mod bindings;
 mod changing;
+mod committing;
 mod declaring;
 mod exchanges;
 mod lists;
@@ -29,9 +31,9 @@ use std::{
 
 use ferrymq_catalogue::{Command, Destinations, Owner, QueueRecord, Retention, rights::Permission};
 use ferrymq_core::{
-    BindingDeclaration, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeBinding, ExchangeDeclaration,
+    BindingDeclaration, Committed, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeBinding, ExchangeDeclaration,
     ExchangeName, Gotten, Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName,
-    QueueState, Refusal, Session as SessionPort, Settlement, Share, Subscription, Tag, VirtualHostName,
+    QueueState, Refusal, Session as SessionPort, Settlement, Share, Subscription, Tag, Transaction, VirtualHostName,
 };
 use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use futures::FutureExt as _;
@@ -500,6 +502,10 @@ impl SessionPort for Session {
         self.pace.until_next_get(|| self.node.shards.spares_disks()).await;
         self.may(Permission::Read, name)?;
         self.with_queue(name, |_, place| self.get_from(name, place)).await
+    }
+
+    fn commit(&self, transaction: Transaction) -> impl Future<Output = Result<Committed, Refusal>> + Send {
+        self.commit_transaction(transaction)
     }
 
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement) {

@@ -21,6 +21,7 @@ mod users;
 pub(crate) use state::Admin;
 pub use statistics::{
     DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueTotals, ShardCounts, Statistics,
+    TransactionCounts,
 };
 pub use topic_list::{TopicList, TopicPage};
 pub use topics::{Binding, QueueInTopic, QueueView, Topic, TopicLog, TopicRefusal, TopicView};

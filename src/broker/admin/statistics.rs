@@ -32,6 +32,8 @@ pub struct Statistics {
     pub messages: MessageCounts,
     /// Messages that died in the shards that it led.
     pub deaths: DeathCounts,
+    /// The transactions of its clients, and those in the shards that it leads.
+    pub transactions: TransactionCounts,
     /// Logins that were refused.
     pub logins_refused: u64,
     /// Publishers wait, because this node or another one is short of something.
@@ -92,6 +94,19 @@ pub struct DeathCounts {
     pub delivery_limit: u64,
     /// Dead letters and delayed messages that had no route, or whose target was full or deleted.
     pub dropped: u64,
+}
+
+/// The transactions of a node's clients, and those in the shards that it leads.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TransactionCounts {
+    /// Commits that it has confirmed.
+    pub committed: u64,
+    /// Commits that it has refused: they were aborted, or their outcome was unknown.
+    pub failed: u64,
+    /// Parts that wait in these shards for their decision.
+    pub prepared: u64,
+    /// Decisions that these shards keep for others.
+    pub decided: u64,
 }
 
 /// A node's replicas of shards. The catalogue counts only in `out_of_sync`, `unavailable` and `lag`.
@@ -183,6 +198,7 @@ impl Admin {
         // Before the others, whose locks are held until all of them are there: logins and publishers would wait for every shard.
         let (shards, queues, journal) =
             (self.shard_counts(), self.queue_totals(), self.local.store.journal_statistics());
+        let transactions = self.transaction_counts();
         let scrub = *self.replicas.scrub_figures();
         Statistics {
             serves: self.lifecycle.phase().0 == Phase::Serving,
@@ -195,6 +211,7 @@ impl Admin {
             consumers: self.shards.consumers().count(),
             messages: self.message_counts(),
             deaths: self.death_counts(),
+            transactions,
             logins_refused: self.shards.counters().total(Count::LoginsRefused),
             publishers_blocked: self.shards.blocked.borrow().is_some(),
             short_of_memory,
@@ -233,6 +250,18 @@ impl Admin {
             delivery_limit: total(Count::DiedOfDeliveryLimit),
             dropped: total(Count::OutboundDropped),
         }
+    }
+
+    fn transaction_counts(&self) -> TransactionCounts {
+        let total = |what| self.shards.counters().total(what);
+        let (committed, failed) = (total(Count::TransactionsCommitted), total(Count::TransactionsFailed));
+        let mut counts = TransactionCounts { committed, failed, ..TransactionCounts::default() };
+        for (_, replica) in self.replicas.all().iter().filter(|(_, it)| it.group.leadership().borrow().leading) {
+            let state = replica.group.machine();
+            counts.prepared += state.machine().prepared().count() as u64;
+            counts.decided += state.machine().committed().count() as u64;
+        }
+        counts
     }
 
     fn shard_counts(&self) -> ShardCounts {

@@ -20,7 +20,7 @@ use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use self::progress::Progress;
-use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore};
+use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::ends_of_backup};
 use crate::{shard::Replica, timeouts::PATIENCE};
 
 pub(crate) use self::overdue::is_only_overdue;
@@ -233,12 +233,7 @@ impl Backups {
             }
         }
         if cut.is_some() && !lacks_rest {
-            let taken = match Replay::open(archive, &ShardSource { upto: source.upto, ..from }).await {
-                Ok(replay) => {
-                    self.restore_log(replica, &replay, |entry| only_published(entry, |_, _| true), progress).await
-                }
-                Err(error) => Err(error.into()),
-            };
+            let taken = self.restore_tail(archive, replica, &ShardSource { upto: source.upto, ..from }, progress).await;
             lacks_rest = taken.is_err();
             taken.or_else(&mut leave_out)?;
         }
@@ -250,18 +245,36 @@ impl Backups {
         Ok(left_out)
     }
 
+    /// Takes what was published behind a backup's cut, without the transactions that go beyond the end of any shard.
+    async fn restore_tail(
+        &self,
+        archive: &Archive,
+        replica: &Replica,
+        source: &ShardSource,
+        progress: &mut Progress,
+    ) -> Result<(), RestoreError> {
+        let what = self.catalogue.read(|catalogue| catalogue.restoration.as_ref().map(|it| it.what.clone()));
+        let ends = match ends_of_backup(archive, &what.ok().flatten().ok_or(RestoreError::NoSource)?).await {
+            // A cluster without transactions does not need the record any more.
+            Err(error) if error.is_lost() && !self.catalogue.has_queue_rules() => BTreeMap::new(),
+            ends => ends?,
+        };
+        let kept = |entry| only_published(entry, |shard, index| ends.get(&shard).is_none_or(|end| index <= *end));
+        self.restore_log(replica, &Replay::open(archive, source).await?, kept, progress).await
+    }
+
     /// Takes the entries of a log that the replica lacks, with what is `kept` of each command.
     async fn restore_log(
         &self,
         replica: &Replica,
         replay: &Replay,
-        kept: fn(Bytes) -> Bytes,
+        kept: impl Fn(Bytes) -> Bytes,
         progress: &mut Progress,
     ) -> Result<(), RestoreError> {
         let mut parts = replay.parts(replica.group.refilled_to());
         let mut has_waited = false;
         while let Some(part) = parts.next().await {
-            let entries = committed(part?, kept);
+            let entries = committed(part?, &kept);
             // One part with entries is taken after each wait, though other shards may have taken the room by then.
             let may_wait = !has_waited && !entries.entries.is_empty();
             if may_wait && progress.room.awaited(self.local.store.cleaned_for_room()).is_some() {
@@ -326,7 +339,7 @@ impl Backups {
     }
 }
 
-fn committed(part: LogPart, kept: fn(Bytes) -> Bytes) -> Committed {
+fn committed(part: LogPart, kept: &impl Fn(Bytes) -> Bytes) -> Committed {
     let entry = |Entry { term, time, command }: Entry| LogEntry { term, time, command: command.map(kept) };
     Committed {
         first: part.first,

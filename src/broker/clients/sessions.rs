@@ -22,6 +22,7 @@ use crate::{
     local::LocalNode,
     metadata::{CatalogueClient, QueueLocation},
     shard::Replicas,
+    transactions::Transactions,
 };
 
 /// The part of a node's memory beyond which clients make no more bindings: one of so many.
@@ -37,6 +38,7 @@ pub(crate) struct Sessions {
     pub(crate) catalogue: Arc<CatalogueClient>,
     pub(crate) shards: Arc<ShardClient>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) transactions: Arc<Transactions>,
     open: Mutex<HashMap<u64, OpenSession>>,
     next_session: AtomicU64,
     pub(crate) passwords: Passwords,
@@ -70,6 +72,7 @@ impl Sessions {
         catalogue: &Arc<CatalogueClient>,
         shards: &Arc<ShardClient>,
         replicas: &Arc<Replicas>,
+        transactions: &Arc<Transactions>,
     ) -> Arc<Self> {
         Arc::new(Self {
             local: local.clone(),
@@ -77,6 +80,7 @@ impl Sessions {
             catalogue: catalogue.clone(),
             shards: shards.clone(),
             replicas: replicas.clone(),
+            transactions: transactions.clone(),
             open: Mutex::default(),
             next_session: AtomicU64::new(1),
             passwords: Passwords::default(),

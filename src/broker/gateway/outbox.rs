@@ -84,6 +84,9 @@ struct State {
     sent: VecDeque<Sent>,
     /// The last request that the shard wanted after it was let go of.
     wanted_in_vain: Option<u64>,
+    /// The last request that was on its way when any was sent again.
+    #[cfg(feature = "simulation")]
+    repeated: u64,
 }
 
 impl State {
@@ -227,6 +230,10 @@ impl Outbox {
     }
 
     fn send_copies(&self, state: &mut State, by: &impl Submit, is_due: impl Fn(&Sent) -> bool) {
+        #[cfg(feature = "simulation")]
+        {
+            state.repeated = state.last;
+        }
         let State { run, sent, .. } = state;
         for sent in sent.iter_mut().filter(|sent| is_due(sent)) {
             by.submit(self.shard, self.request(*run, sent.sequence, &sent.commands));
@@ -261,6 +268,19 @@ impl Outbox {
         (1..).zip(&mut state.sent).for_each(|(sequence, sent)| sent.sequence = sequence);
         drop(state);
         self.send_again(by, 0);
+    }
+
+    /// Returns the results of a request; without its refusals where it was sent again, and that is the flaw.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn results_with_flaw(
+        &self,
+        sequence: u64,
+        mut results: Vec<ferrymq_queue::CommandResult>,
+    ) -> Vec<ferrymq_queue::CommandResult> {
+        if ferrymq_replication::simulation::Flaw::ForgetResult.is_set() && sequence <= self.state().repeated {
+            results.retain(|result| !matches!(result, ferrymq_queue::CommandResult::Full { .. }));
+        }
+        results
     }
 
     /// Bytes of commands that are on their way.

@@ -156,7 +156,7 @@ async fn in_time(told: oneshot::Receiver<()>) -> Result<(), Refusal> {
 impl Submit for ShardClient {
     fn submit(&self, shard: u32, request: Request) {
         if let Some(leader) = self.peers.leaders.of(shard) {
-            self.peers.send(leader, Tell::Submit { shard, request });
+            self.peers.send(leader, Tell::Submit { shard, request, time: self.peers.latest_stamp.get() });
         }
     }
 }

@@ -86,6 +86,7 @@ impl Lifecycle {
         self.local.spawn(self.clone().keep_scrubbing());
         self.local.spawn(self.clone().replace_dispensable_shards());
         self.local.spawn(self.sessions.clone().let_go_of_users(users));
+        self.local.spawn(self.sessions.transactions.clone().recover());
         let sessions = self.sessions.clone();
         self.local.spawn(async move { sessions.stay_current().await });
         self.local.spawn(self.clone().ask_what_became());

@@ -3,7 +3,7 @@
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::LogPosition;
-use ferrymq_queue::{CommandResult, ConsumerKey, Outcome, QueueId, Request, Unsettled, Window};
+use ferrymq_queue::{CommandResult, ConsumerKey, Outcome, QueueId, Request, TransactionId, Unsettled, Window};
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -76,6 +76,8 @@ pub(crate) enum Call {
     IsCurrent,
     /// The cluster goes on by me, and I am started again for that: do not take me for gone. An earlier version refuses that.
     GoesOn { ordinal: u32 },
+    /// Are you still committing this transaction? From level 9 on.
+    HasTransaction { id: TransactionId },
 }
 
 impl Call {
@@ -178,6 +180,10 @@ pub(crate) enum Reply {
     /// The cluster goes on by me; what becomes of you cannot be said yet. To an earlier version this is no answer.
     GoesOn {
         ordinal: u32,
+    },
+    /// Whether a transaction is still being committed.
+    Transaction {
+        open: bool,
     },
 }
 
@@ -320,8 +326,8 @@ pub(crate) enum Notice {
     Holds { shard: u32, term: u64, held: Vec<HeldBy> },
     /// Nothing of your run takes effect: a later one is known.
     Earlier { shard: u32, run: u64, than: u64 },
-    /// A request of your run took effect, and commands of it have results. From level 9 on.
-    Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult> },
+    /// A request of your run took effect, and commands of it have results. No entry up to its own is stamped after `time`. From level 9 on.
+    Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult>, time: u64 },
     /// A consumer of yours is the single active one of its queue. From level 9 on.
     Activated { consumer: u64, activation: Activation },
     /// These consumers of mine were active, for the leader of this term; [`Notice::Claims`] follows. From level 9 on.
@@ -330,7 +336,12 @@ pub(crate) enum Notice {
 
 impl Notice {
     /// What tells a node what became of requests of its run.
-    pub(crate) fn of_outcomes(shard: u32, run: u64, outcomes: Vec<(u64, Outcome)>) -> Vec<Self> {
+    pub(crate) fn of_outcomes(
+        shard: u32,
+        run: u64,
+        outcomes: Vec<(u64, Outcome)>,
+        time: impl Fn() -> u64,
+    ) -> Vec<Self> {
         let (mut plain, mut notices) = (Vec::new(), Vec::new());
         for (sequence, outcome) in outcomes {
             match outcome {
@@ -338,7 +349,7 @@ impl Notice {
                 Outcome::OutOfOrder { expected } => plain.push((sequence, Some(expected))),
                 Outcome::Missed { queues } => notices.push(Self::Missed { shard, run, sequence, queues }),
                 Outcome::Answered { missed, results } => {
-                    notices.push(Self::Answered { shard, run, sequence, missed, results });
+                    notices.push(Self::Answered { shard, run, sequence, missed, results, time: time() });
                 }
                 Outcome::Earlier { than } => notices.push(Self::Earlier { shard, run, than }),
             }
@@ -353,8 +364,8 @@ impl Notice {
 /// Told, and not answered: with messages, or without.
 #[derive(Debug)]
 pub(crate) enum Tell {
-    /// A request for a shard that you lead.
-    Submit { shard: u32, request: Request },
+    /// A request for a shard that you lead, to be stamped no earlier than `time`. Below level 9 that is 0, and is not sent.
+    Submit { shard: u32, request: Request, time: u64 },
     /// Messages for a consumer of yours.
     Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Vec<(Unsettled, Bytes)> },
     /// The rest.
@@ -369,11 +380,14 @@ impl Tell {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         match self {
-            Self::Submit { shard, request } => {
+            Self::Submit { shard, request, time } => {
                 out.reserve(64 + request.commands.len());
                 out.write_u8(SUBMIT);
                 out.write_u32(*shard);
                 ferrymq_queue::encode_request(request, &mut out);
+                if *time > 0 {
+                    out.write_u64(*time);
+                }
             }
             Self::Deliver { shard, term, to, queue, messages } => {
                 out.reserve(64 + messages.iter().map(|(_, bytes)| bytes.len() + 16).sum::<usize>());
@@ -408,7 +422,8 @@ impl Tell {
                     sequence: from.u64("sequence")?,
                     commands: from.bytes("commands")?,
                 };
-                Ok(Self::Submit { shard, request })
+                let time = if from.is_empty() { 0 } else { from.u64("time")? };
+                Ok(Self::Submit { shard, request, time })
             }
             DELIVER => {
                 let shard = from.u32("shard")?;

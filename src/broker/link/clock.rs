@@ -155,6 +155,14 @@ impl Peers {
         Some(if others.is_empty() { Clock::default() } else { Clock::ahead_of(own, ahead) })
     }
 
+    /// Has all that this node sends to shards from now on stamped no earlier than this. So a restore to a time that has a step of a
+    /// transaction or a forward has the steps before it too, whichever shards they are in.
+    pub(crate) fn observe_stamp(&self, stamp: u64) {
+        if stamp != self.latest_stamp.get() {
+            self.latest_stamp.observe(stamp, task::time_of_day().saturating_add_signed(self.ahead().unwrap_or(0)));
+        }
+    }
+
     fn others(&self) -> Vec<NodeId> {
         self.links.peers().into_iter().map(|(node, _)| node).collect()
     }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use ferrymq_catalogue::NodeRecord;
-use ferrymq_replication::{Lane, NodeId, Transport, TransportError};
+use ferrymq_replication::{Lane, LatestTime, NodeId, Transport, TransportError};
 use futures::future::BoxFuture;
 
 use super::{
@@ -36,6 +36,8 @@ pub(crate) struct Peers {
     pub(crate) runs: Mutex<BTreeMap<NodeId, u64>>,
     pub(crate) leaders: Leaders,
     pub(crate) clocks: Clocks,
+    /// The latest stamp of an entry that this node has acted upon. Its requests carry that.
+    pub(crate) latest_stamp: LatestTime,
 }
 
 impl Peers {
@@ -48,6 +50,7 @@ impl Peers {
             runs: Mutex::default(),
             leaders: Leaders::default(),
             clocks: Clocks::default(),
+            latest_stamp: LatestTime::default(),
         })
     }
 

@@ -101,10 +101,13 @@ impl Parts {
     /// Handles a message of any node. If this node sent `Deliver`, `Activated` or `Gone` itself, their shard is locked meanwhile.
     pub(crate) fn dispatch(&self, from: NodeId, message: Tell) {
         match message {
-            Tell::Submit { shard, request } => {
+            Tell::Submit { shard, request, time } => {
                 if let Some(replica) = self.replicas.get(shard)
                     && (from == self.local.id() || replica.group.leadership().borrow().leading)
                 {
+                    if time > 0 {
+                        replica.group.advance_time(time);
+                    }
                     replica.batcher.push(request);
                 }
             }
@@ -138,7 +141,10 @@ impl Parts {
             Notice::Missed { shard, run, sequence, queues } => {
                 self.shards.on_outcomes(shard, run, vec![(sequence, Outcome::Missed { queues })]);
             }
-            Notice::Answered { shard, run, sequence, missed, results } => {
+            Notice::Answered { shard, run, sequence, missed, results, time } => {
+                self.peers.observe_stamp(time);
+                #[cfg(feature = "simulation")]
+                let results = self.shards.outbox(shard).results_with_flaw(sequence, results);
                 self.shards.on_outcomes(shard, run, vec![(sequence, Outcome::Answered { missed, results })]);
             }
             Notice::Earlier { shard, run, than } => {
@@ -263,6 +269,7 @@ impl Parts {
             }
             Call::WasRemoved => Reply::Removed(self.lifecycle.was_removed().await.map_err(|error| error.to_string())?),
             Call::HasSession { run, session } => Reply::Session { open: self.sessions.has_session(run, session) },
+            Call::HasTransaction { id } => Reply::Transaction { open: self.transactions.is_open(id) },
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),
                 in_reserve: self.local.willingness.is_in_reserve(),

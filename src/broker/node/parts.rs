@@ -7,6 +7,7 @@ use ferrymq_replication::DiskReader;
 use crate::{
     admin::Admin, archiving::Backups, clients::Sessions, data::Opened, gateway::ShardClient, lifecycle::Lifecycle,
     link::Peers, local::LocalNode, metadata::CatalogueClient, settings::Settings, shard::Replicas,
+    transactions::Transactions,
 };
 
 /// The duties of a node, the lowest first. It has no state of its own.
@@ -16,6 +17,7 @@ pub(crate) struct Parts {
     pub(crate) catalogue: Arc<CatalogueClient>,
     pub(crate) shards: Arc<ShardClient>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) transactions: Arc<Transactions>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) lifecycle: Arc<Lifecycle>,
@@ -30,11 +32,12 @@ impl Parts {
             let catalogue = CatalogueClient::new(&local, &peers);
             let shards = ShardClient::new(&local, &peers, &catalogue);
             let replicas = Replicas::new(&local, &peers, &catalogue, &shards, reader);
-            let sessions = Sessions::new(&local, &peers, &catalogue, &shards, &replicas);
+            let transactions = Transactions::new(&local, &peers, &catalogue, &shards, &replicas);
+            let sessions = Sessions::new(&local, &peers, &catalogue, &shards, &replicas, &transactions);
             let backups = Backups::new(&local, &peers, &catalogue, &replicas);
             let lifecycle = Lifecycle::new(&local, &peers, &catalogue, &shards, &replicas, &sessions, &backups);
             let admin = Admin::new(&local, &peers, &catalogue, &shards, &replicas, &sessions, &lifecycle);
-            Self { local, peers, catalogue, shards, replicas, sessions, backups, lifecycle, admin }
+            Self { local, peers, catalogue, shards, replicas, transactions, sessions, backups, lifecycle, admin }
         })
     }
 }

@@ -63,7 +63,7 @@ impl Node {
         let parts = self.parts();
         self.hand_over_to_stop().await;
         // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
-        let took_effect = timeout(LAST_REQUESTS, parts.shards.until_all_took_effect());
+        let took_effect = timeout(LAST_REQUESTS, parts.transactions.until_all_took_effect());
         // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
         // declared just before.
         let deleted = timeout(LAST_REQUESTS, parts.sessions.delete_left(parts.sessions.left_queues(&BTreeSet::new())));

@@ -19,7 +19,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::ShardState;
+use super::{ShardState, replica::latest_stamp};
 use crate::link::Notice;
 
 /// Bytes of an entry at which the next one begins.
@@ -108,7 +108,7 @@ impl Batcher {
                     self.ended(&requests);
                     continue;
                 };
-                let (this, notify, shard) = (self.clone(), notify.clone(), group.id());
+                let (this, notify) = (self.clone(), notify.clone());
                 let group = Arc::downgrade(&group);
                 task::spawn(async move {
                     let mut applied = pending.applied().await;
@@ -118,8 +118,10 @@ impl Batcher {
                     }
                     this.ended(&requests);
                     drop(permit);
-                    if let Ok((_, reply)) = applied {
-                        send_outcomes(reply, requests, shard, notify);
+                    if let Ok((_, reply)) = applied
+                        && let Some(group) = group.upgrade()
+                    {
+                        send_outcomes(reply, requests, &group, notify);
                     }
                 });
             }
@@ -178,7 +180,7 @@ fn asked(request: &Request) -> Asked {
     ((request.node, request.session), request.sequence)
 }
 
-fn send_outcomes(reply: Bytes, requests: Vec<Asked>, shard: u32, notify: impl Fn(NodeId, Notice)) {
+fn send_outcomes(reply: Bytes, requests: Vec<Asked>, group: &Group<ShardState>, notify: impl Fn(NodeId, Notice)) {
     let Ok(outcomes) = decode_outcomes(reply) else { return };
     let mut by_node: Vec<(NodeRun, Vec<(u64, Outcome)>)> = Vec::new();
     for ((node, sequence), outcome) in requests.into_iter().zip(outcomes) {
@@ -188,7 +190,9 @@ fn send_outcomes(reply: Bytes, requests: Vec<Asked>, shard: u32, notify: impl Fn
         }
     }
     for ((node, run), outcomes) in by_node {
-        Notice::of_outcomes(shard, run, outcomes).into_iter().for_each(|notice| notify(node, notice));
+        Notice::of_outcomes(group.id(), run, outcomes, || latest_stamp(group))
+            .into_iter()
+            .for_each(|notice| notify(node, notice));
     }
 }
 

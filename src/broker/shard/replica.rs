@@ -196,6 +196,12 @@ pub(super) fn read_ahead(
     Some(read)
 }
 
+/// Returns a time after which no entry of a shard is stamped so far, also by an earlier leader, and before which none will be.
+pub(super) fn latest_stamp(group: &Group<ShardState>) -> u64 {
+    let applied = group.machine().machine().now(0);
+    group.advance_time(applied)
+}
+
 async fn follow_leadership(group: Arc<Group<ShardState>>, replicas: Weak<Replicas>, serves: Arc<AtomicU64>) {
     let mut leadership = group.leadership();
     let mut led: Option<u64> = None;
@@ -204,6 +210,7 @@ async fn follow_leadership(group: Arc<Group<ShardState>>, replicas: Weak<Replica
         if now.leading && led != Some(now.term) {
             led = Some(now.term);
             let Some(replicas) = replicas.upgrade() else { return };
+            latest_stamp(&group);
             let (awaited, out_of_reach) = replicas.peers.split_by_reach();
             group.machine().lead(now.term, awaited);
             // Before anybody hears who leads, and tells. Nothing is deleted meanwhile: this node itself is awaited.

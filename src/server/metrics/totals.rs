@@ -5,6 +5,7 @@ use std::fmt;
 use ferrymq_admin_api::DiskUse;
 use ferrymq_broker::{
     ARCHIVE_LAG_BOUNDS, ArchiveFigures, MessageCounts, QueueTotals, ScrubFigures, ShardCounts, Statistics,
+    TransactionCounts,
 };
 use ferrymq_core::DeathReason;
 use ferrymq_journal::SYNC_BOUNDS;
@@ -48,6 +49,7 @@ impl Written for Totals {
         self.write_broker(page)?;
         self.write_clients(page)?;
         write_messages(page, &self.statistics.messages, self.returned)?;
+        write_transactions(page, &self.statistics.transactions)?;
         write_queues(page, &self.statistics.queues)?;
         write_dead_letters(page, &self.statistics)?;
         write_shards(page, &self.statistics.shards)?;
@@ -219,6 +221,28 @@ fn write_messages(page: &mut Page<'_>, of: &MessageCounts, returned: u64) -> fmt
     )?;
     page.counter("messages_requeued", "Messages that were given back to their queues.", None, of.requeued)?;
     page.counter("messages_discarded", "Messages that were rejected and not given back.", None, of.discarded)
+}
+
+fn write_transactions(page: &mut Page<'_>, of: &TransactionCounts) -> fmt::Result {
+    page.counter("transactions_committed", "Transactions that clients committed.", None, of.committed)?;
+    page.counter(
+        "transactions_failed",
+        "Commits that were refused: the transaction was aborted, or its outcome was unknown.",
+        None,
+        of.failed,
+    )?;
+    page.gauge(
+        "transactions_prepared",
+        "Parts of transactions that wait for their decision in the shards that this broker leads.",
+        None,
+        of.prepared,
+    )?;
+    page.gauge(
+        "transactions_decided",
+        "Decisions that these shards keep until all other shards have finished their parts.",
+        None,
+        of.decided,
+    )
 }
 
 fn write_queues(page: &mut Page<'_>, of: &QueueTotals) -> fmt::Result {

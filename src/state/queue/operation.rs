@@ -176,7 +176,7 @@ impl CommandWriter {
         self.operation(&Operation::Abort(id), &[]);
     }
 
-    /// Asks a shard whether it has finished a committed transaction. The result is `Prepared` or `Finished`.
+    /// Asks a shard what it has of a transaction. The result is `Prepared`, `Committed` from its home, or `Finished`.
     pub fn inquire(&mut self, id: TransactionId) {
         self.operation(&Operation::Inquire(id), &[]);
     }

@@ -36,6 +36,12 @@ impl Publish {
         Self { targets, message: encoded(message) }
     }
 
+    /// Returns the same message for other queues, without copying it.
+    #[must_use]
+    pub fn with_targets(&self, targets: Vec<Target>) -> Self {
+        Self { targets, message: self.message.clone() }
+    }
+
     /// Returns the bytes that it takes in a command.
     #[must_use]
     pub fn size(&self) -> usize {

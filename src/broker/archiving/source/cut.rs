@@ -1,7 +1,12 @@
 //! What a backup has of a shard, as the catalogue of a new cluster keeps it.
 
-use ferrymq_archive::ShardCut;
+use std::collections::BTreeMap;
+
+use ferrymq_archive::{Archive, ArchiveError, ShardCut};
 use ferrymq_catalogue::{ShardSource, Upto};
+
+use super::BACKUP;
+use crate::archiving::read_to_restore;
 
 /// What a backup has of a shard. Records are read by position, so the entry of the cut is in no field of its own: an earlier
 /// version takes it for another format of the digest, compares nothing, and takes all entries as a whole.
@@ -9,4 +14,12 @@ pub(super) fn source_of_cut(cut: ShardCut) -> ShardSource {
     let last = cut.last();
     let digest = if last > cut.upto { format!("{}@{}", cut.upto, cut.digest) } else { cut.digest };
     ShardSource { group: cut.group, base: Some(cut.base), upto: Upto::Index(last), digest: Some(digest) }
+}
+
+/// Returns the last entry of each shard in the backup that `what` of a restoration names. The catalogue forgets those of the
+/// shards that are restored.
+pub(crate) async fn ends_of_backup(archive: &Archive, what: &str) -> Result<BTreeMap<u32, u64>, ArchiveError> {
+    let Some(name) = what.strip_prefix(BACKUP) else { return Ok(BTreeMap::new()) };
+    let backup = read_to_restore(|| archive.backup(name)).await?;
+    Ok(backup.shards.iter().map(|cut| (cut.group, cut.last())).collect())
 }

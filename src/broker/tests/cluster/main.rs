@@ -55,6 +55,7 @@ mod space;
 mod statistics;
 mod taken_out;
 mod topics;
+mod transactions;
 mod users;
 
 /// Bytes of a segment, where a test needs no others.

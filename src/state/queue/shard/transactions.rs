@@ -112,6 +112,9 @@ impl ShardMachine {
     }
 
     pub(super) fn inquire(&self, id: TransactionId) -> TransactionState {
+        if let Some((decision, _)) = self.transactions.committed.get(&id) {
+            return TransactionState::Committed(decision.clone());
+        }
         let prepared = self.transactions.prepared.get(&id);
         prepared.map_or(TransactionState::Finished, |prepared| TransactionState::Prepared { entry: prepared.entry })
     }

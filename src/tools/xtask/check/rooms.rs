@@ -14,6 +14,7 @@ const ROOMS: &[(&str, &str)] = &[
     ("metadata", "CatalogueClient"),
     ("gateway", "ShardClient"),
     ("shard", "Replicas"),
+    ("transactions", "Transactions"),
     ("clients", "Sessions"),
     ("archiving", "Backups"),
     ("lifecycle", "Lifecycle"),

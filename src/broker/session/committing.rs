@@ -1,0 +1,141 @@
+//! A session commits a transaction: it routes the messages, and repeats an attempt that was aborted through no fault of its client.
+
+use std::collections::BTreeSet;
+
+use ferrymq_core::{Committed, Message, Refusal, Transaction};
+use ferrymq_queue::{Obstacle, QueueId, Target};
+use tokio::task::coop::consume_budget;
+
+use super::Session;
+use crate::{
+    counters::Count,
+    metadata::QueueLocation,
+    refusal::unavailable,
+    transactions::{Deliveries, Failure, Plan},
+};
+
+/// Attempts after which a transaction is refused.
+const ATTEMPTS: usize = 16;
+
+/// Messages, each with the partition that it names.
+type Publishes = [(Message, Option<u32>)];
+
+impl Session {
+    /// Takes the deliveries at once, so that they are requeued also where the future is never polled.
+    pub(super) fn commit_transaction(
+        &self,
+        Transaction { publishes, settlements }: Transaction,
+    ) -> impl Future<Output = Result<Committed, Refusal>> + Send {
+        settlements.iter().for_each(|(_, settlement)| self.pace.note(*settlement));
+        let deliveries = Deliveries::take(&self.node.shards, self.number, &settlements);
+        async move {
+            let committed = Box::pin(self.commit_with_retries(&publishes, deliveries)).await;
+            let counters = self.node.shards.counters();
+            match &committed {
+                Ok(Committed { unroutable }) => {
+                    publishes.iter().for_each(|(message, _)| self.count_published(message));
+                    counters.add(Count::Unroutable, unroutable.len() as u64);
+                    counters.add(Count::TransactionsCommitted, 1);
+                }
+                Err(_) => counters.add(Count::TransactionsFailed, 1),
+            }
+            committed
+        }
+    }
+
+    async fn commit_with_retries(
+        &self,
+        publishes: &Publishes,
+        mut deliveries: Deliveries,
+    ) -> Result<Committed, Refusal> {
+        self.node.catalogue.require_queue_rules().await?;
+        // A queue is deleted in its shard before the catalogue knows.
+        let mut gone = BTreeSet::new();
+        for _ in 0..ATTEMPTS {
+            // Settlements alone do not wait: they make room.
+            if !publishes.is_empty() {
+                self.node.shards.until_not_blocked().await;
+            }
+            let (plan, committed) = self.plan(publishes, &deliveries, &gone).await?;
+            self.node.shards.until_room(plan.published_to().into_iter()).await;
+            deliveries = match self.node.transactions.attempt(plan, deliveries).await {
+                Ok(()) => return Ok(committed),
+                Err((Failure::Aborted, Some(deliveries))) => deliveries,
+                Err((Failure::Refused(Obstacle::Gone(queue)), Some(deliveries))) => {
+                    gone.insert(queue);
+                    deliveries
+                }
+                Err((failure, _)) => return Err(self.refusal_of_commit(failure)),
+            };
+            self.node.catalogue.catch_up().await?;
+        }
+        Err(self.refusal_of_commit(Failure::Aborted))
+    }
+
+    async fn plan(
+        &self,
+        publishes: &Publishes,
+        deliveries: &Deliveries,
+        gone: &BTreeSet<QueueId>,
+    ) -> Result<(Plan, Committed), Refusal> {
+        if let Some(queue) = self.node.catalogue.read(|catalogue| deliveries.stale(|shard| catalogue.is_lost(shard)))? {
+            return Err(self.refusal_of_commit(Failure::Refused(Obstacle::NotHeld(queue))));
+        }
+        let mut plan = Plan::new(deliveries, self.node.local.settings.journal.segment_bytes)?;
+        let mut committed = Committed::default();
+        for (position, (message, partition)) in publishes.iter().enumerate() {
+            consume_budget().await;
+            let found = self.destinations(message, *partition).await?;
+            let target = |is_delayed| move |(queue, shard)| (shard, Target { queue, is_delayed });
+            let all = found.queues.into_iter().map(target(false)).chain(found.delayed.into_iter().map(target(true)));
+            let targets: Vec<(u32, Target)> = all.filter(|(_, target)| !gone.contains(&target.queue)).collect();
+            if targets.is_empty() {
+                committed.unroutable.push(position);
+            } else {
+                self.add_to_plan(&mut plan, message, targets)?;
+            }
+        }
+        Ok((plan, committed))
+    }
+
+    /// Logs get a message without its time to live: their shard does not know that they are logs, and would let it expire.
+    fn add_to_plan(&self, plan: &mut Plan, message: &Message, targets: Vec<(u32, Target)>) -> Result<(), Refusal> {
+        if message.annotations.as_ref().is_none_or(|annotations| annotations.ttl.is_none()) {
+            return plan.publish(message, targets);
+        }
+        let (logs, queues): (Vec<_>, Vec<_>) = self
+            .node
+            .catalogue
+            .read(|it| targets.into_iter().partition(|(_, target)| it.log(target.queue).is_some()))?;
+        if !logs.is_empty() {
+            let mut lasting = message.clone();
+            lasting.annotations.iter_mut().for_each(|annotations| annotations.ttl = None);
+            plan.publish(&lasting, logs)?;
+        }
+        plan.publish(message, queues)
+    }
+
+    fn refusal_of_commit(&self, failure: Failure) -> Refusal {
+        let rolled_back = |queue, what: &str| {
+            let found = self.node.catalogue.read(|catalogue| QueueLocation::find(catalogue, queue)).ok().flatten();
+            let queue = found.map_or_else(|| "a queue".to_owned(), |queue| format!("queue '{}'", queue.name));
+            let reason = format!("the transaction was rolled back: {queue} in vhost '{}' {what}", self.host);
+            Refusal::Precondition { reason }
+        };
+        match failure {
+            Failure::Refused(Obstacle::Full(queue)) => rolled_back(queue, "is full"),
+            Failure::Refused(Obstacle::NotHeld(queue)) => {
+                rolled_back(queue, "has taken back a delivery that it settles")
+            }
+            Failure::Refused(Obstacle::Gone(_)) | Failure::Aborted => {
+                unavailable("the transaction was rolled back, as its queues or their leaders kept changing; try again")
+            }
+            Failure::TimedOut => unavailable(
+                "the transaction was rolled back, as one of its queues has no leader; wait until a majority of its brokers run",
+            ),
+            Failure::Unknown => unavailable(
+                "the outcome of the transaction is unknown, as one of its queues has no leader; it takes effect in all or in none",
+            ),
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The deliveries that a transaction settles.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use ferrymq_core::{DeliveryId, Settlement};
+use ferrymq_queue::{QueueId, Settle, Unsettled};
+
+use crate::gateway::{SETTLED_TOGETHER, ShardClient};
+
+/// Deliveries that a transaction has taken over from their session, whose end no longer requeues them. Dropping this does.
+///
+/// A new leader is told that they are being given back. So it takes them for held until their shard has settled or requeued them,
+/// which is right for either outcome.
+pub(crate) struct Deliveries {
+    shards: Arc<ShardClient>,
+    /// By shard and queue.
+    held: BTreeMap<(u32, QueueId), Vec<(Unsettled, Settlement)>>,
+    /// The queues of deliveries that were to be removed, and that the session holds no more.
+    stale: Vec<QueueId>,
+}
+
+impl Deliveries {
+    pub(crate) fn take(shards: &Arc<ShardClient>, session: u64, settlements: &[(DeliveryId, Settlement)]) -> Self {
+        let mut this = Self { shards: shards.clone(), held: BTreeMap::new(), stale: Vec::new() };
+        let key = |(id, settlement): &(DeliveryId, Settlement)| ((id.shard, id.queue), *settlement);
+        let runs = settlements.chunk_by(|one, next| key(one) == key(next));
+        for run in runs.flat_map(|run| run.chunks(SETTLED_TOGETHER)) {
+            let Some((from, settlement)) = run.first().map(key) else { continue };
+            let handed = run.iter().map(|(id, _)| Unsettled { message: id.message, returns: id.returns });
+            let held =
+                shards.telling.of_one(|| shards.consumers().settling(session, from, handed, Settlement::Requeue));
+            let held = held.map(|(_, held)| held).unwrap_or_default();
+            // One that was to go back has done so.
+            if held.len() < run.len() && !settlement.requeues() {
+                this.stale.push(from.1);
+            }
+            this.held.entry(from).or_default().extend(held.into_iter().map(|held| (held, settlement)));
+        }
+        this
+    }
+
+    /// Returns the queue of a delivery that cannot be settled any more, as far as this node knows.
+    pub(crate) fn stale(&self, is_lost: impl Fn(u32) -> bool) -> Option<QueueId> {
+        let lost = self.held.keys().find(|(shard, _)| is_lost(*shard));
+        self.stale.first().or(lost.map(|(_, queue)| queue)).copied()
+    }
+
+    /// Returns the settlements, each with its shard.
+    pub(super) fn settlements(&self) -> impl Iterator<Item = (u32, Settle)> {
+        self.held.iter().flat_map(|(&(shard, queue), all)| {
+            all.iter().map(move |&(held, settlement)| (shard, Settle { queue, held, settlement }))
+        })
+    }
+
+    /// Ends their holds, as the transaction has taken effect.
+    pub(super) fn release(mut self) {
+        for ((_, queue), all) in mem::take(&mut self.held) {
+            all.iter().for_each(|(_, settlement)| self.shards.counters().add((*settlement).into(), 1));
+            batches(&all).for_each(|held| self.shards.consumers().release(queue, &held));
+        }
+    }
+}
+
+impl Drop for Deliveries {
+    /// This is safe also where the outcome is unknown: nobody gets a locked message, and a commit removes it all the same.
+    fn drop(&mut self) {
+        for ((shard, queue), all) in &self.held {
+            self.shards.counters().add(Settlement::Requeue.into(), all.len() as u64);
+            batches(all).for_each(|held| self.shards.give_back(*shard, *queue, &held));
+        }
+    }
+}
+
+fn batches(all: &[(Unsettled, Settlement)]) -> impl Iterator<Item = Vec<Unsettled>> {
+    all.chunks(SETTLED_TOGETHER).map(|batch| batch.iter().map(|(held, _)| *held).collect())
+}
