@@ -6,7 +6,7 @@ use ferrymq_queue::{Batch, CommandResult, Flow, Receipt};
 use tokio::sync::oneshot;
 
 use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
-use crate::metadata::QueueLocation;
+use crate::{metadata::QueueLocation, shard::replica::latest_stamp};
 
 /// While a disk is short of space, a batch has at most one of so many parts of a segment of the journal.
 const PARTS_OF_A_SEGMENT: u64 = 32;
@@ -91,6 +91,8 @@ impl Forwarder {
             self.warn_of_unreadable();
             return None;
         };
+        // A restore to a time that had the copies without their routes would forward them again.
+        node.peers.observe_stamp(latest_stamp(&self.replica.group));
         node.shards.configure_first(flow.queue(), target);
         Some(node.shards.put_for_results(target, |commands| commands.forward(&shipment)))
     }
