@@ -10,7 +10,7 @@ use std::{
     },
 };
 
-use ferrymq_core::{ExchangeKind, HeaderReader, Headers, Message, Properties, RoutingKey};
+use ferrymq_core::{Death, ExchangeKind, HeaderReader, HeaderValue, Headers, Message, Properties, RoutingKey};
 use ferrymq_queue::QueueId;
 
 use crate::{
@@ -66,6 +66,8 @@ pub struct Walk {
     properties: Properties,
     reader: HeaderReader,
     headers: Option<Headers>,
+    /// The first and the last death of a dead letter.
+    deaths: [Option<Death>; 2],
     has_delay: bool,
     /// The partition that the publisher named; it counts at the first exchange only.
     partition: Option<u32>,
@@ -185,12 +187,14 @@ impl Catalogue {
 impl Walk {
     fn new(host: &str, message: &Message, turn: u32, reader: HeaderReader) -> Self {
         let copies = message.annotations.iter().flat_map(|it| it.cc.iter().chain(&it.bcc));
+        let deaths = message.annotations.as_ref().map(|it| it.deaths.as_slice()).unwrap_or_default();
         Self {
             host: host.to_owned(),
             keys: std::iter::once(&message.routing_key).chain(copies).cloned().collect(),
             properties: message.properties.clone(),
             reader,
             headers: None,
+            deaths: [deaths.iter().find(|death| death.is_first).cloned(), deaths.first().cloned()],
             has_delay: message.annotations.as_ref().is_some_and(|it| it.delay.is_some_and(|delay| delay > 0)),
             partition: None,
             turn,
@@ -247,7 +251,8 @@ impl Walk {
             hops.extend(route.hops_by_key(key.as_str(), bound)?);
         }
         if route.matches_headers() {
-            let headers = self.headers.get_or_insert_with(|| (self.reader)(&self.properties));
+            let headers =
+                self.headers.get_or_insert_with(|| with_deaths((self.reader)(&self.properties), &self.deaths));
             hops.extend(route.hops_by_headers(headers, bound)?);
         }
         Some(hops)
@@ -276,4 +281,15 @@ impl Walk {
             self.to_look_up.push(exchange);
         }
     }
+}
+
+/// Adds the headers `x-first-death-…` and `x-last-death-…`. Bindings match them, and the stored properties do not have them.
+fn with_deaths(mut headers: Headers, deaths: &[Option<Death>; 2]) -> Headers {
+    for (which, death) in ["first", "last"].into_iter().zip(deaths) {
+        let Some(Death { reason, queue, exchange, .. }) = death else { continue };
+        for (field, text) in [("reason", reason.as_str()), ("queue", queue.as_str()), ("exchange", exchange.as_str())] {
+            headers.insert(format!("x-{which}-death-{field}"), HeaderValue::Text(text.into()));
+        }
+    }
+    headers
 }

@@ -1,7 +1,7 @@
 use std::sync::atomic::AtomicU32;
 
 use ExchangeKind::{Direct, Fanout, Topic};
-use ferrymq_core::{Annotations, ExchangeName, Message, Properties, RoutingKey};
+use ferrymq_core::{Annotations, Death, DeathReason, ExchangeName, Message, Properties, QueueName, RoutingKey};
 
 use super::*;
 
@@ -77,6 +77,32 @@ fn headers_match_by_mode_and_void_asks_for_presence() {
         refusal(machine, bind("amq.match", "all", "", "x-match=x"))
             .starts_with("Invalid x-match field value <<\"x\">>;")
     );
+}
+
+#[test]
+fn a_dead_letter_is_matched_by_its_first_and_last_death() {
+    let machine = formed([
+        queue("expired"),
+        queue("rejected"),
+        bind("amq.match", "expired", "", "x-match=all-with-x x-first-death-reason=expired x-last-death-queue=b"),
+        bind("amq.match", "rejected", "", "x-match=all-with-x x-first-death-reason=rejected"),
+    ]);
+    let death = |queue: &str, reason, is_first| Death {
+        queue: QueueName::new(queue).unwrap(),
+        reason,
+        count: 1,
+        time: 0,
+        exchange: ExchangeName::new("e").unwrap(),
+        routing_keys: Vec::new(),
+        original_ttl: None,
+        is_first,
+    };
+    // The publisher's own header does not count.
+    let mut dead = message("amq.match", "k", "x-first-death-reason=rejected");
+    dead.annotations.as_mut().unwrap().deaths =
+        vec![death("b", DeathReason::Rejected, false), death("a", DeathReason::Expired, true)];
+    let walk = machine.catalogue.route_dead_letter("/", &dead, 0, reader);
+    assert_eq!(names(&machine.catalogue, Routing::Walk(walk)), "expired");
 }
 
 #[test]
