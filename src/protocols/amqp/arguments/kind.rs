@@ -35,6 +35,8 @@ pub(super) enum Declared {
 pub(super) fn read(arguments: &Arguments<'_>) -> Result<Declared, Exception> {
     let declared = arguments.get("x-queue-type", |value| match text(value)? {
         "stream" => Ok(Declared::Stream),
+        // Definitions that some versions of RabbitMQ have exported say so, and it takes that for no type.
+        "undefined" => Ok(Declared::Queue(None)),
         word => match QueueType::from_word(word) {
             None => Err(format!("\"unsupported queue type '{word}'\"")),
             known => Ok(Declared::Queue(known)),

@@ -142,3 +142,8 @@ async fn binding_arguments_equal_headers_of_any_width() {
     let beside_no_text = read(b"\x20\x00\x00\x00\x00\x07\x01\xffV\x01kB\x07"[..].into());
     assert_eq!(beside_no_text, [("k".to_owned(), HeaderValue::Integer(7))].into());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_type_undefined_is_the_default_type() {
+    assert_eq!(attributes(Table::default().with("x-queue-type", "undefined")).await, QueueAttributes::default());
+}
