@@ -49,6 +49,11 @@ impl Code {
         }
     }
 
+    /// Returns whether the cause lies with the broker, and not with the client or its messages.
+    pub(crate) fn is_caused_by_broker(self) -> bool {
+        matches!(self, Self::ConnectionForced | Self::ResourceError | Self::InternalError)
+    }
+
     /// Whether it ends the channel alone. The definition has a resource error end the connection; here it says that one
     /// queue cannot be served just now, with which the other channels have nothing to do.
     fn ends_channel_only(self) -> bool {

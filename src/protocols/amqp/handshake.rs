@@ -12,7 +12,7 @@ use ferrymq_core::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::watch,
+    sync::{Semaphore, watch},
 };
 
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
     credentials,
     fault::{Code, Exception, Stop},
     peer::Peer,
-    shutdown,
+    shutdown, transaction,
     wire::Wire,
 };
 
@@ -101,6 +101,7 @@ pub(crate) async fn run<B: Broker, T: AsyncRead + AsyncWrite + Unpin>(
         memory_of_deliveries: settings.memory_of_deliveries.part_of(address.ip()),
         memory_of_waiting: settings.memory_of_waiting.part_of(address.ip()),
         memory_of_transactions: settings.memory_of_transactions.part_of(address.ip()),
+        reserve_of_transactions: Arc::new(Semaphore::new(transaction::RESERVE)),
         reserve_of_waiting: settings.reserve_of_waiting.part_of(address.ip()),
     };
     Ok(Opened { session, events, peer })

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use ferrymq_core::Memory;
+use tokio::sync::Semaphore;
 
 /// Who is at the other end, and what was agreed upon.
 #[derive(Debug, Clone)]
@@ -31,4 +32,6 @@ pub(crate) struct Peer {
     pub(crate) reserve_of_waiting: Memory,
     /// And for their uncommitted messages.
     pub(crate) memory_of_transactions: Memory,
+    /// The bytes that this connection has for uncommitted messages where that is used up.
+    pub(crate) reserve_of_transactions: Arc<Semaphore>,
 }

@@ -3,21 +3,15 @@
 use ferrymq_core::{Session, Settlement, Share};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::{
-    channel::Channel,
-    connection::Connection,
-    fault::{Code, Stop},
-    unread::LITTLE,
-    wire::Wire,
-};
+use crate::{channel::Channel, connection::Connection, fault::Stop, unread::LITTLE, wire::Wire};
 
 impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Requeues what closed channels had, in the order of each queue: another consumer may wait for it.
     ///
     /// A delivery counts against the delivery limit only if the socket has taken some of it, and not where the broker has
-    /// forced the end: restarts of brokers must not use up that limit.
+    /// forced the end: restarts, outages and a lack of memory must not use up that limit.
     pub(crate) fn requeue(&mut self, channels: &[Box<Channel>], is_forced: bool) {
-        let failed_before = if is_forced { 0 } else { self.wire.sent() };
+        let failed_before = if is_forced || self.is_shutting_down() { 0 } else { self.wire.sent() };
         let mut back = Vec::new();
         for channel in channels {
             back.extend(channel.unsettled.iter().map(|sent| (sent.id, sent.position < failed_before)));
@@ -39,8 +33,13 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             // They would get again what goes back.
             channels.iter().flat_map(|channel| channel.consumers.keys()).for_each(|id| self.session.pause(*id));
         }
-        let is_forced = matches!(stop, Stop::Exception(exception) if exception.code == Code::ConnectionForced);
-        self.requeue(&channels, is_forced || self.is_shutting_down());
+        let is_forced = match stop {
+            Stop::Exception(exception) => exception.code.is_caused_by_broker(),
+            // Acknowledgements may be among what was dropped.
+            Stop::CutShort => true,
+            _ => false,
+        };
+        self.requeue(&channels, is_forced);
         self.settle_now();
         let (waits, mut memory) = (self.wire.output.len().saturating_sub(LITTLE) as u64, self.unread.memory);
         let has_memory = waits <= memory.taken() || memory.try_take(waits - memory.taken());

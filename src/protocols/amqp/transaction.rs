@@ -1,17 +1,24 @@
 //! The publishes of a channel's open transaction. Its settlements are in `unsettled.rs`, its methods in `methods/tx_class.rs`.
 //!
 //! They have memory that is set apart, and nobody waits for it: only a commit frees it, which would not be read meanwhile.
-//! One transaction at a time may go beyond that memory, so a small broker can take the largest one too.
+//! One transaction at a time may go beyond that memory, so a small broker can take the largest one too. It may stay open
+//! for as long as its client likes, so each connection has a reserve with which small transactions go on meanwhile.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ferrymq_core::{Memory, Message, Share, Work};
+use ferrymq_core::{Message, Share, Work};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{
     fault::{Code, Exception},
+    peer::Peer,
     settings::FRAME_MAX,
 };
 
-/// The most bytes of the messages of a transaction, by [`Message::size`].
+/// Bytes that the transactions of any connection may have, whatever others have.
+pub(crate) const RESERVE: usize = 32 * 1024;
+/// The most bytes of the messages of a transaction, by [`Message::size`] and [`KEY_OVERHEAD`].
 const MOST_BYTES: usize = 16 * 1024 * 1024;
 /// The most publishes of a transaction.
 const MOST_PUBLISHES: usize = 65_536;
@@ -20,6 +27,26 @@ const MESSAGE_OVERHEAD: usize = 384;
 /// About what each key of `CC` and `BCC` takes beyond its size.
 const KEY_OVERHEAD: usize = 64;
 
+/// The memory of a transaction's messages.
+#[derive(Debug, Default)]
+pub(crate) struct TransactionMemory {
+    shared: Option<Share>,
+    reserved: Vec<OwnedSemaphorePermit>,
+}
+
+impl TransactionMemory {
+    fn try_take(&mut self, bytes: usize, peer: &Peer) -> bool {
+        let shared = self.shared.get_or_insert_with(|| peer.memory_of_transactions.share(Work::Publishing));
+        if shared.try_take(bytes as u64) {
+            return true;
+        }
+        let Ok(bytes) = u32::try_from(bytes) else { return false };
+        let Ok(permit) = Arc::clone(&peer.reserve_of_transactions).try_acquire_many_owned(bytes) else { return false };
+        self.reserved.push(permit);
+        true
+    }
+}
+
 /// What a client has published since its last commit or rollback.
 #[derive(Debug, Default)]
 pub(crate) struct OpenTransaction {
@@ -27,7 +54,7 @@ pub(crate) struct OpenTransaction {
     pub(crate) publishes: Vec<(Message, Option<u32>)>,
     /// Those that are returned if they are unroutable, by their positions.
     pub(crate) mandatory: Vec<(usize, Message)>,
-    pub(crate) memory: Option<Share>,
+    pub(crate) memory: TransactionMemory,
     bytes: usize,
 }
 
@@ -42,17 +69,16 @@ impl OpenTransaction {
         mut message: Message,
         partition: Option<u32>,
         mandatory: bool,
-        budget: &Memory,
+        peer: &Peer,
     ) -> Result<(), Exception> {
-        let size = message.size();
+        let keys = message.annotations.as_ref().map_or(0, |annotations| annotations.cc.len() + annotations.bcc.len());
+        let size = message.size() + keys * KEY_OVERHEAD;
         if self.publishes.len() >= MOST_PUBLISHES || self.bytes + size > MOST_BYTES {
             return Err(Exception::precondition(format!(
                 "a transaction takes at most {MOST_PUBLISHES} messages and {MOST_BYTES} bytes; commit more often"
             )));
         }
-        let keys = message.annotations.as_ref().map_or(0, |annotations| annotations.cc.len() + annotations.bcc.len());
-        let memory = self.memory.get_or_insert_with(|| budget.share(Work::Publishing));
-        if !memory.try_take((size + MESSAGE_OVERHEAD + keys * KEY_OVERHEAD) as u64) {
+        if !self.memory.try_take(size + MESSAGE_OVERHEAD, peer) {
             let sentence =
                 "no memory for more uncommitted messages; commit more often, or give the brokers more memory";
             return Err(Exception::new(Code::ResourceError, sentence));

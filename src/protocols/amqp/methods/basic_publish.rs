@@ -176,7 +176,7 @@ async fn publish_message<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if let Some(transaction) = transaction {
         connection.incoming.give_back(gathered);
         connection.session.may_publish(&message.exchange).map_err(Exception::from)?;
-        return Ok(transaction.publish(message, partition, mandatory, &connection.peer.memory_of_transactions)?);
+        return Ok(transaction.publish(message, partition, mandatory, &connection.peer)?);
     }
     let before = connection.channels.published_before(number);
     let own = connection.channel(number)?.confirms.as_mut().map(|confirms| confirms.next());

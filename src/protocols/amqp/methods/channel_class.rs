@@ -68,7 +68,7 @@ pub(crate) async fn close<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         connection.send(number, ChannelCloseOk {});
         return Ok(());
     };
-    release(connection, number, channel, true).await
+    release(connection, number, channel, None).await
 }
 
 /// Closes a channel whose client did wrong. Until it answers, what it sends there is passed over.
@@ -84,7 +84,7 @@ pub(crate) async fn close_with<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let (class_id, method_id) = exception.method;
     let close = ChannelClose { reply_code: exception.code.number(), reply_text: text.into(), class_id, method_id };
     connection.send(number, close);
-    release(connection, number, channel, false).await
+    release(connection, number, channel, Some(exception.code)).await
 }
 
 /// Closes all channels, without a word to the client, which has closed their connection. What they hold goes back together and
@@ -93,24 +93,24 @@ pub(crate) async fn close_all<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
 ) -> Result<(), Stop> {
     let channels = connection.channels.take_open();
-    let decided = let_go(connection, channels);
+    let decided = let_go(connection, channels, false);
     connection.ask(0, decided, |_, ()| Ok(())).await
 }
 
 /// Only the answer to the client, where it asked, waits to hear which queues went with the channel's consumers: one of these may
-/// have no leader.
+/// have no leader. There is a code in `closed_with` where the broker has closed the channel.
 async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'_, S, T>,
     number: u16,
     channel: Box<Channel>,
-    answer: bool,
+    closed_with: Option<Code>,
 ) -> Result<(), Stop> {
     if channel.replies.is_some() {
         connection.session.close_replies(number);
     }
-    let decided = let_go(connection, vec![channel]);
+    let decided = let_go(connection, vec![channel], closed_with.is_some_and(Code::is_caused_by_broker));
     let released = move |connection: &mut Connection<'_, S, T>, ()| {
-        if answer {
+        if closed_with.is_none() {
             connection.send(number, ChannelCloseOk {});
         }
         Ok(())
@@ -124,6 +124,7 @@ async fn release<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     connection: &mut Connection<'a, S, T>,
     mut channels: Vec<Box<Channel>>,
+    is_forced: bool,
 ) -> impl Future<Output = ()> + Send + use<'a, S, T> {
     let (session, mut cancels) = (connection.session, Vec::new());
     for channel in &mut channels {
@@ -138,7 +139,7 @@ fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
             cancels.push((session.cancel(id), consumer.room));
         }
     }
-    connection.requeue(&channels, connection.is_shutting_down());
+    connection.requeue(&channels, is_forced);
     async move {
         for (cancel, _room) in cancels {
             cancel.await;

@@ -2,8 +2,11 @@
 
 use ferrymq_amqp::{
     Settings,
-    codec::{BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method},
+    codec::{
+        BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method, TxCommit, TxSelect,
+    },
 };
+use ferrymq_core::Refusal;
 use ferrymq_testkit::FakeBroker;
 
 use crate::client::Client;
@@ -60,5 +63,17 @@ async fn nothing_fails_because_the_broker_stops() {
     let client = with_delivery(&broker).await;
     client.shutdown.send_replace(true);
     assert_eq!(client.connection_closed().await.0, 320);
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_another_shard_has_no_leader() {
+    let broker = FakeBroker::new();
+    let mut client = with_delivery(&broker).await;
+    broker.refuse_commits(Refusal::Unavailable { reason: "no leader".into() });
+    client.ask(1, TxSelect {}).await;
+    client.publish(1, "out", b"m").await;
+    client.send(1, TxCommit {}).await;
+    assert_eq!(client.connection_closed().await.0, 541);
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
 }

@@ -4,14 +4,14 @@ use ferrymq_amqp::{
     Settings,
     codec::{
         BasicAck, BasicPublish, BasicReject, ChannelClose, ConfirmSelect, FrameKind, Method, TxCommit, TxCommitOk,
-        TxRollback, TxRollbackOk, TxSelect, TxSelectOk,
+        TxRollback, TxRollbackOk, TxSelect, TxSelectOk, Value,
     },
 };
 use ferrymq_core::{Memory, Refusal};
 use ferrymq_testkit::FakeBroker;
 
 use crate::{
-    client::{Client, to_queue},
+    client::{Client, to_queue, with_headers},
     failures::with_delivery,
 };
 
@@ -172,4 +172,39 @@ async fn transactions_never_wait_for_memory_and_keep_none_from_publishers() {
     assert_eq!((memory.taken(), apart.taken() >> 20), (0, 2));
     assert_eq!(client.ask(1, TxCommit {}).await, TxCommitOk {}.into());
     assert_eq!(apart.taken(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_transactions_go_on_beside_one_that_has_all_memory_and_no_delivery_fails_for_lack_of_it() {
+    let broker = FakeBroker::new();
+    let settings = Settings { memory_of_transactions: Memory::new(1 << 20), ..Default::default() };
+    let mut client = Client::connected_with(&broker, settings, 1 << 20).await;
+    for channel in [1, 2] {
+        client.open(channel).await;
+        client.ask(channel, TxSelect {}).await;
+    }
+    client.declare(1, "q").await;
+    client.publish(1, "q", &vec![0; 2 << 20]).await;
+    for _ in 0..2 {
+        client.publish(2, "q", &[0; 20_000]).await;
+        assert_eq!(client.ask(2, TxCommit {}).await, TxCommitOk {}.into());
+    }
+    client.consume(2, "q", "c").await;
+    for (_, body) in [client.delivery(2).await, client.delivery(2).await] {
+        client.publish(2, "q", &body).await;
+    }
+    assert_eq!(client.channel_closed(2).await.0, 506);
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_memory_of_routing_keys_counts_towards_the_bound_of_a_transaction() {
+    let mut client = Client::with_channel(&FakeBroker::new()).await;
+    client.ask(1, TxSelect {}).await;
+    let properties = with_headers(&[("BCC", Value::Array(vec!["".into(); 4096]))]);
+    for _ in 0..64 {
+        client.publish_as(1, to_queue("q"), &properties, b"").await;
+    }
+    client.send(1, TxRollback {}).await;
+    assert!(client.precondition_failed(1).await.starts_with("a transaction takes at most"));
 }
