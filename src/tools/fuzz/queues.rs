@@ -176,7 +176,7 @@ fn in_transit(machine: &ShardMachine, log: &[Bytes]) -> Bytes {
     }
     for mut batch in machine.flows().filter_map(|flow| machine.pending(flow)) {
         (0..).zip(&entries).for_each(|(at, entry)| batch.supply(at, entry));
-        if let Some(shipment) = batch.ship() {
+        if let Some(shipment) = batch.ship(false) {
             commands.forward(&shipment);
         }
     }

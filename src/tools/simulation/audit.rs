@@ -16,6 +16,10 @@ use crate::{
 const WITHIN: Duration = Duration::from_secs(90);
 /// The time between two looks at all replicas. It is longer than any time to live.
 const QUIET: Duration = Duration::from_millis(500);
+/// Every token is due within this time, and has expired if it is to.
+const DUE_WITHIN: Duration = Duration::from_secs(3);
+/// A stamp that is more milliseconds ahead than this came from a wrong clock.
+const FAR_AHEAD: i64 = 10_000;
 
 /// Waits until a new transaction is committed.
 pub(crate) async fn until_committed(world: &mut World, tokens: &Tokens) -> Result<(), Failure> {
@@ -30,6 +34,7 @@ pub(crate) async fn until_committed(world: &mut World, tokens: &Tokens) -> Resul
 
 /// Waits until nothing is held, locked, undecided or on its way, at two looks in a row.
 pub(crate) async fn until_at_rest(world: &mut World) -> Result<(), Failure> {
+    reach_time_of_shards(world).await?;
     let (until, mut was_at_rest) = (Instant::now() + WITHIN, false);
     loop {
         match unfinished(world) {
@@ -41,6 +46,28 @@ pub(crate) async fn until_at_rest(world: &mut World) -> Result<(), Failure> {
         }
         world.pass(QUIET).await?;
     }
+}
+
+/// A leader that knows only two clocks stamps by the later one, and deadlines then wait until that time has come (decision 0062).
+/// Where that happened, this sets all clocks forward, as hours cannot be simulated.
+async fn reach_time_of_shards(world: &mut World) -> Result<(), Failure> {
+    let ahead = world.brokers.iter().filter_map(|broker| {
+        let (process, node) = world.up_at(broker.ordinal)?;
+        let latest = node.replica_states().iter().map(|state| state.time).max()?;
+        Some(latest.cast_signed() - process.time_of_day().cast_signed() + broker.clock)
+    });
+    let is_unreached = |ahead: &i64| world.brokers.iter().any(|broker| ahead - broker.clock.max(0) > FAR_AHEAD);
+    let Some(ahead) = ahead.max().filter(is_unreached) else { return Ok(()) };
+    // No token may seem to be early because of it.
+    world.pass(DUE_WITHIN).await?;
+    world.story.tell(format_args!("a shard's time is {ahead} ms ahead, and all clocks are set to it"));
+    for broker in &mut world.brokers {
+        broker.clock = ahead;
+        if let Some(process) = broker.process() {
+            process.set_clock(ahead);
+        }
+    }
+    Ok(())
 }
 
 fn unfinished(world: &World) -> Option<String> {

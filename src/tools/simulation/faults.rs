@@ -147,7 +147,10 @@ impl Fault {
             Flaw::UnroutableByOwnCopy => &[SlowDisk, Delay, CutOff],
             Flaw::RemovedKeepsVote => &[KillOne],
             Flaw::BackupOfOldCuts => &[SlowDisk],
-            Flaw::ForgetDecision | Flaw::ForgetResult | Flaw::RouteTwice => &[KillOne, KillLeader, KillAll, CutOff],
+            // The owner of a transaction must die; the publisher's broker must live to send its request again.
+            Flaw::ForgetDecision => &[KillAll],
+            Flaw::ForgetResult => &[KillLeader, CutOff],
+            Flaw::RouteTwice => &[KillOne],
         }
     }
 

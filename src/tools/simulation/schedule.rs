@@ -182,7 +182,7 @@ async fn run(
     if plan.extra == Some(Extra::Backups) {
         programs.spawn(backups.clone().make(clients.clone(), tokens.clone(), WAITING, chance.branch(100)));
     }
-    break_things(&mut world, flaw, &mut chance, coverage).await?;
+    break_things(&mut world, flaw, tokens.as_ref(), &mut chance, coverage).await?;
     clients.rest();
     heal(&mut world, coverage).await?;
     serve(&mut world, &clients).await?;
@@ -241,6 +241,7 @@ async fn run(
 async fn break_things(
     world: &mut World,
     flaw: Option<Flaw>,
+    tokens: Option<&Tokens>,
     chance: &mut Chance,
     coverage: &mut Coverage,
 ) -> Result<(), Failure> {
@@ -260,6 +261,9 @@ async fn break_things(
     }
     for _ in 0..faults {
         let Some(fault) = chance.pick(&kinds).copied() else { continue };
+        if let Some(tokens) = tokens {
+            wait(world, HEAL_WITHIN, "the wait for a commit did not end", tokens.until_within_commit(chance)).await?;
+        }
         if !fault.destroys() || (under_way.is_empty() && world.can_spare_a_volume().await?) {
             under_way.extend(world.throw(fault, coverage).await);
         }

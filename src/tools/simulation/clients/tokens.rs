@@ -14,13 +14,19 @@ use std::sync::{Arc, Mutex};
 
 use ferrymq_core::Delivery;
 use ferrymq_testkit::{Chance, Ledger, Sighting};
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    sync::Notify,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
 
 use super::{Clients, Producer};
 use crate::{Story, world::lock};
 
 /// Programs that commit transactions at the same time.
 const MOVERS: u64 = 3;
+/// About how many milliseconds a commit over several shards takes.
+const COMMIT_TAKES: u64 = 25;
 
 /// The clients that move tokens. Clones share one ledger.
 #[derive(Clone)]
@@ -28,16 +34,18 @@ pub(crate) struct Tokens {
     pub(crate) clients: Clients,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
     story: Story,
+    /// Notified when a commit begins.
+    committing: Arc<Notify>,
 }
 
 impl Tokens {
     pub(crate) fn new(clients: Clients, story: Story) -> Self {
-        Self { clients, ledger: Arc::default(), story }
+        Self { clients, ledger: Arc::default(), story, committing: Arc::default() }
     }
 
     /// Returns clients of a restored cluster, with a copy of the ledger.
     pub(crate) fn restored(&self, clients: Clients) -> Self {
-        Self { clients, ledger: Arc::new(Mutex::new(lock(&self.ledger).clone())), story: self.story.clone() }
+        Self { clients, ledger: Arc::new(Mutex::new(lock(&self.ledger).clone())), ..self.clone() }
     }
 
     /// Moves tokens until the clients stop.
@@ -58,6 +66,13 @@ impl Tokens {
             programs.spawn(self.clone().transact(chance.branch(number)));
         }
         programs.join_all().await;
+    }
+
+    /// Waits until a commit is between any two of its steps, if one begins soon. A fault at a random time seldom hits one.
+    pub(crate) async fn until_within_commit(&self, chance: &mut Chance) {
+        if timeout(chance.millis(200, 1000), self.committing.notified()).await.is_ok() {
+            sleep(chance.millis(1, COMMIT_TAKES)).await;
+        }
     }
 
     /// Waits a little and connects; returns none once the clients are to stop.

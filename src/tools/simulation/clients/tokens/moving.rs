@@ -7,7 +7,7 @@ use ferrymq_testkit::{Chance, Sighting, Verdict};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    Tokens,
+    COMMIT_TAKES, Tokens,
     topology::{DEAD, EXPIRING, PLAIN, RANKED, SHORT, WORK},
 };
 use crate::{
@@ -114,8 +114,9 @@ impl Tokens {
         let (issues, publishes) = issued.map(|(token, message)| (token, (message, None))).unzip();
         let (settles, settlements) = choices.iter().map(|&(id, seen, how)| ((seen, how), (id, how))).unzip();
         let transfer = lock(&self.ledger).begin(self.story.now(), settles, issues);
+        self.committing.notify_waiters();
         // Some clients leave in the middle of their commit.
-        let patience = if chance.one_in(12) { chance.millis(1, 40) } else { PATIENCE };
+        let patience = if chance.one_in(12) { chance.millis(1, COMMIT_TAKES) } else { PATIENCE };
         let asked = producer.connection.ask(|answer| Ask::Commit(Transaction { publishes, settlements }, answer));
         let verdict = match timeout(patience, asked).await {
             // An unroutable token shows as lost.
