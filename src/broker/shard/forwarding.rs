@@ -107,11 +107,11 @@ impl Forwarder {
 
     /// Returns the jobs that there are to do, and when to look again without being woken.
     fn plan(&self) -> (Vec<Job>, Option<Duration>) {
-        let wall = self.time_of_day();
-        let (now, scheduled, flows): (_, Vec<_>, Vec<_>) = {
+        let now = self.time_of_day();
+        let (scheduled, flows): (Vec<_>, Vec<_>) = {
             let state = self.replica.group.machine();
             let machine = state.machine();
-            (machine.now(wall), machine.scheduled().collect(), machine.flows().collect())
+            (machine.scheduled().collect(), machine.flows().collect())
         };
         if scheduled.is_empty() && flows.is_empty() {
             return (Vec::new(), None);
@@ -129,7 +129,7 @@ impl Forwarder {
             jobs.push(Job::Route(due));
         }
         let next = scheduled.iter().map(|(_, due)| *due).filter(|due| *due > now).min();
-        (jobs, next.map(|due| Duration::from_millis(due.saturating_sub(wall)).min(LONGEST_SLEEP)))
+        (jobs, next.map(|due| Duration::from_millis(due - now).min(LONGEST_SLEEP)))
     }
 
     async fn run(self, job: Job) -> JobKind {
@@ -154,7 +154,7 @@ impl Forwarder {
         is_in_service && self.replica.takes_upkeep() && node.peers.leaders.of(self.shard) == Some(node.local.id())
     }
 
-    /// Returns 0 while too few clocks are known, so that only the stamps of the shard's entries count.
+    /// Returns 0 while too few clocks are known, so that delayed messages wait.
     fn time_of_day(&self) -> u64 {
         self.node.peers.time().unwrap_or(0)
     }

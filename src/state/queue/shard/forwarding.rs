@@ -17,18 +17,23 @@ const RETRY_AFTER: u64 = 30_000;
 
 impl ShardMachine {
     /// Returns the queues, deleted ones too, that have dead letters or delayed messages to be routed, each with the time at which its
-    /// first is due by [`ShardMachine::now`].
+    /// first is due. That is 0 for a dead letter that is due by the stamps of the log.
     pub fn scheduled(&self) -> impl Iterator<Item = (QueueId, u64)> {
-        self.outbound.origins.iter().filter_map(|(queue, origin)| Some((*queue, origin.next_due()?.0)))
+        self.outbound.origins.iter().filter_map(|(queue, origin)| {
+            let (due, is_delayed) = origin.next_due()?;
+            Some((*queue, if is_delayed || due > self.clock { due } else { 0 }))
+        })
     }
 
-    /// Returns the first messages of a queue that are due to be routed.
+    /// Returns the first messages of a queue that are due to be routed. Delayed messages go by `now` alone: one stamp from a clock
+    /// that is ahead must not release them.
     #[must_use]
     pub fn due(&self, queue: QueueId, now: u64) -> Option<Batch<Due>> {
         let origin = self.outbound.origins.get(&queue)?;
         let (_, is_delayed) = origin.next_due()?;
         let schedule = if is_delayed { &origin.delayed } else { &origin.dead };
-        let letters = schedule.rows.iter().take_while(|letter| letter.due() <= self.now(now));
+        let now = if is_delayed { now } else { self.now(now) };
+        let letters = schedule.rows.iter().take_while(|letter| letter.due() <= now);
         Batch::new(Due { origin: queue, version: origin.version, is_delayed }, letters, &self.outbound)
     }
 

@@ -90,8 +90,9 @@ fn story() -> Vec<Entry> {
         commands.fail(work, 1, &[Unsettled { message: 2, returns: 0 }], None);
     });
     for origin in [work, delayed] {
-        let mut router =
-            story.read(story.machine.due(origin, 0).unwrap()).into_router(Incarnation { cluster, shard: 1 });
+        let mut router = story
+            .read(story.machine.due(origin, story.machine.now(0)).unwrap())
+            .into_router(Incarnation { cluster, shard: 1 });
         while router.next_message().is_some() {
             router.assign(vec![dead.into()]);
         }

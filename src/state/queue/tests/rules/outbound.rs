@@ -93,6 +93,8 @@ fn delayed_messages_go_out_when_due_and_are_deleted_with_their_queue() {
     );
     assert!(source.machine.due(A, 1009).is_none());
     source.time = 1020;
+    source.write(|commands| commands.create(A));
+    assert!(source.machine.due(A, 1009).is_none(), "a stamp that is ahead releases nothing");
     route(&mut source, &[B.into()]);
     assert!(source.bodies(A) == ["year"] && source.machine.scheduled().eq([(A, 1000 + MAX_DELAY)]));
     source.write(|commands| commands.delete(A));
