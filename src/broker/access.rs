@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ferrymq_catalogue::{
-    Standing,
+    Catalogue, Standing,
     rights::{Permission, Rights, known_as},
 };
 use ferrymq_core::{ExchangeKind, ExchangeName, Identity, Kind, QueueName, Refusal, RoutingKey, VirtualHostName};
@@ -63,9 +63,15 @@ impl Access {
         Ok(Self { user, host, number, known })
     }
 
-    /// Whether the user is still there.
-    pub(crate) fn is_valid(&self, node: &Sessions) -> bool {
-        node.catalogue.read(|catalogue| is_same(self.number, &catalogue.standing(&self.user))).unwrap_or(true)
+    /// Refuses a session whose user or virtual host was deleted.
+    pub(crate) fn check_not_deleted(&self, node: &Sessions) -> Result<(), Refusal> {
+        let reason =
+            node.catalogue.read(|catalogue| reason_to_close(catalogue, &self.user, self.number, &self.host))?;
+        reason.map_or(Ok(()), |reason| Err(Refusal::Forbidden { reason }))
+    }
+
+    pub(crate) fn host(&self) -> &VirtualHostName {
+        &self.host
     }
 
     pub(crate) fn user(&self) -> &Arc<str> {
@@ -173,8 +179,21 @@ impl Access {
     }
 }
 
+/// Returns why a session must end, if its user or its virtual host was deleted.
+pub(crate) fn reason_to_close(
+    catalogue: &Catalogue,
+    user: &str,
+    number: Option<u64>,
+    host: &VirtualHostName,
+) -> Option<String> {
+    if !is_same(number, &catalogue.standing(user)) {
+        return Some(format!("user '{user}' was deleted"));
+    }
+    (!catalogue.records.virtual_hosts.contains_key(host.as_str())).then(|| format!("vhost '{host}' was deleted"))
+}
+
 /// Whether a user is the one that it was.
-pub(crate) fn is_same(number: Option<u64>, standing: &Standing) -> bool {
+fn is_same(number: Option<u64>, standing: &Standing) -> bool {
     !matches!(standing, Standing::Gone) && number == number_of(standing)
 }
 

@@ -9,6 +9,7 @@
 //! | `routing.rs` | finds the destinations of a message |
 //! | `rules.rs` | applies the rules of queues that need no leader |
 //! | `committing.rs` | commits transactions |
+//! | `replies.rs` | direct reply-to |
 //! | `lists.rs` | bounds the lists of queues that waiting publishes keep |
 
 mod bindings;
@@ -17,6 +18,7 @@ mod committing;
 mod declaring;
 mod exchanges;
 mod lists;
+mod replies;
 mod routing;
 mod rules;
 
@@ -33,7 +35,8 @@ use ferrymq_catalogue::{Command, Destinations, Owner, QueueRecord, Retention, ri
 use ferrymq_core::{
     BindingDeclaration, Committed, ConsumerId, Delivery, DeliveryId, EventSender, ExchangeBinding, ExchangeDeclaration,
     ExchangeName, Gotten, Identity, Kind, LogPosition, Memory, Message, Published, QueueDeclaration, QueueName,
-    QueueState, Refusal, Session as SessionPort, Settlement, Share, Subscription, Tag, Transaction, VirtualHostName,
+    QueueState, Refusal, RoutingKey, Session as SessionPort, Settlement, Share, Subscription, Tag, Transaction,
+    VirtualHostName,
 };
 use ferrymq_queue::{QueueId, Unsettled, decode_message};
 use futures::FutureExt as _;
@@ -45,10 +48,11 @@ use tokio::{
 use self::{
     exchanges::{Promised, may_change_exchange},
     lists::Lists,
+    replies::is_reply,
 };
 use crate::{
     access::Access,
-    clients::{LogConsumers, NewLogConsumer, Pace, Sessions},
+    clients::{Counted, LogConsumers, NewLogConsumer, Pace, REPLY_PREFIX, Sessions},
     counters::Count,
     gateway::{Deletion, NewConsumer, Only, Publisher},
     link::QueueCounts,
@@ -68,6 +72,7 @@ pub struct Session {
     number: u64,
     host: VirtualHostName,
     access: Access,
+    counted: Counted,
     /// What there is for clients of its address.
     memory: Memory,
     events: Arc<EventSender>,
@@ -102,6 +107,7 @@ impl Session {
         let (logs, heard, learnt) = (LogConsumers::default(), AtomicU64::new(0), AtomicU64::new(0));
         let (lists, promised, pace) = (Lists::new(), Promised::default(), Pace::new(identity.address));
         let session = Self {
+            counted: Counted::new(&node, &identity.user, host.as_str()),
             node,
             number,
             host,
@@ -117,11 +123,8 @@ impl Session {
             learnt,
             pace,
         };
-        if !session.access.is_valid(&session.node) {
-            // It went after it was looked up, and before the session could be told.
-            let user = &identity.user;
-            return Err(Refusal::Forbidden { reason: format!("user '{user}' was deleted") });
-        }
+        // A deletion may have come after the lookup, and before the session could be told.
+        session.access.check_not_deleted(&session.node)?;
         Ok(session)
     }
 
@@ -378,6 +381,9 @@ impl SessionPort for Session {
     }
 
     async fn check_queue(&self, name: &QueueName) -> Result<QueueState, Refusal> {
+        if name.as_str().starts_with(REPLY_PREFIX) {
+            return self.check_reply_address(name).await;
+        }
         self.with_queue(name, |_, place| async move { self.state(name, &place).await }).await
     }
 
@@ -429,6 +435,22 @@ impl SessionPort for Session {
         self.remove_binding(binding.into()).await
     }
 
+    async fn open_replies(&self, channel: u16) -> Result<RoutingKey, Refusal> {
+        self.open_inbox(channel).await
+    }
+
+    fn close_replies(&self, channel: u16) {
+        self.node.replies.close((self.number, channel));
+    }
+
+    fn open_channel(&self) -> Result<(), Refusal> {
+        self.counted.open_channel()
+    }
+
+    fn close_channel(&self) {
+        self.counted.close_channel();
+    }
+
     fn may_publish(&self, exchange: &ExchangeName) -> Result<(), Refusal> {
         let users = self.node.catalogue.read(|catalogue| catalogue.users_version())?;
         self.access.to_publish(&self.node, users, exchange).map(|_| ())
@@ -445,6 +467,14 @@ impl SessionPort for Session {
         let capacity = |to: &Destinations| to.queues.capacity() + to.delayed.capacity();
         let (to, _place) = self.lists.keep(route, capacity).await?;
         self.count_published(&message);
+        if is_reply(&message) {
+            Box::pin(self.node.send_reply(&self.host, &message)).await;
+            // CC and BCC may name queues too.
+            if to.queues.is_empty() {
+                self.confirm_reply(tag);
+                return Ok(Published::Routed);
+            }
+        }
         if to.queues.is_empty() && to.delayed.is_empty() {
             self.node.shards.counters().add(Count::Unroutable, 1);
             return Ok(Published::Unroutable(message));

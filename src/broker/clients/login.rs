@@ -1,4 +1,4 @@
-//! Who logs in, and the sessions of users that go.
+//! Who logs in, and the sessions of deleted users and virtual hosts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use ferrymq_core::{Event, Identity, Login, LoginRefused, Refusal};
 use tokio::{sync::watch, time::timeout};
 
 use super::Sessions;
-use crate::access::{is_same, number_of};
+use crate::access::{number_of, reason_to_close};
 
 /// A login is answered within this time, whatever it waits for. A handshake ends without a word after ten seconds, which clients
 /// take for a wrong password.
@@ -48,19 +48,20 @@ impl Sessions {
         Ok(Identity { user: Arc::from(user), number, address })
     }
 
-    /// Lets the sessions of users go that go, until the node stops.
-    pub(crate) async fn let_go_of_users(self: Arc<Self>, mut users: watch::Receiver<u64>) {
+    /// Closes the sessions of deleted users and virtual hosts, until the node stops.
+    pub(crate) async fn close_sessions_of_deleted(self: Arc<Self>, mut users: watch::Receiver<u64>) {
         while users.changed().await.is_ok() && !self.local.is_stopping() {
             let open: Vec<_> = {
                 let sessions = self.all();
                 let open = sessions.values();
-                open.map(|session| (session.user.clone(), session.number, session.events.clone())).collect()
+                open.map(|it| (it.user.clone(), it.number, it.host.clone(), it.events.clone())).collect()
             };
             let told = self.catalogue.read(|catalogue| {
-                let gone = open.iter().filter(|(user, number, _)| !is_same(*number, &catalogue.standing(user)));
-                for (user, _, events) in gone {
-                    // The session may be going.
-                    let _ = events.send(Event::Closing(format!("user '{user}' was deleted")));
+                for (user, number, host, events) in &open {
+                    if let Some(reason) = reason_to_close(catalogue, user, *number, host) {
+                        // The session may be going.
+                        let _ = events.send(Event::Closing(reason));
+                    }
                 }
                 self.passwords.keep(|user| catalogue.records.users.contains_key(user));
             });

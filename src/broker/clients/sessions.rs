@@ -9,11 +9,11 @@ use std::{
 };
 
 use ferrymq_catalogue::Owner;
-use ferrymq_core::{Event, EventSender, Memory};
+use ferrymq_core::{Event, EventSender, Memory, VirtualHostName};
 
 use super::{
-    left_behind::LeftBehind, log_keys::LogKeys, owned::Owned, pacing::Additions, passwords::Passwords,
-    remote_reads::RemoteReads,
+    left_behind::LeftBehind, limits::Limits, log_keys::LogKeys, owned::Owned, pacing::Additions, passwords::Passwords,
+    remote_reads::RemoteReads, replies::Replies,
 };
 use crate::{
     access::Access,
@@ -54,6 +54,8 @@ pub(crate) struct Sessions {
     pub(crate) remote_reads: RemoteReads,
     pub(super) left_behind: LeftBehind,
     pub(super) log_keys: LogKeys,
+    pub(crate) limits: Limits,
+    pub(crate) replies: Replies,
 }
 
 /// A session of this node.
@@ -61,6 +63,7 @@ pub(crate) struct OpenSession {
     pub(crate) user: Arc<str>,
     /// The user's number, where it was declared.
     pub(crate) number: Option<u64>,
+    pub(crate) host: VirtualHostName,
     pub(crate) events: EventSender,
     pub(crate) owned: Owned,
 }
@@ -92,6 +95,8 @@ impl Sessions {
             remote_reads: RemoteReads::new(),
             left_behind: LeftBehind::default(),
             log_keys: LogKeys::default(),
+            limits: Limits::default(),
+            replies: Replies::default(),
         })
     }
 
@@ -108,7 +113,8 @@ impl Sessions {
             let _ = events.send(Event::Blocked(reason.clone()));
         }
         let (user, owned) = (access.user().clone(), BTreeMap::new());
-        sessions.insert(number, OpenSession { user, number: access.number(), events, owned });
+        sessions
+            .insert(number, OpenSession { user, number: access.number(), host: access.host().clone(), events, owned });
     }
 
     pub(crate) fn next_session(&self) -> u64 {
@@ -125,6 +131,7 @@ impl Sessions {
 
     /// A session is gone: its consumers go, what it holds goes back, its queues are deleted.
     pub(crate) fn close(self: &Arc<Self>, owner: Owner) {
+        self.replies.close_session(owner.session);
         let held = self.shards.telling.of_one(|| {
             let Left { consumers, held } = self.shards.consumers().remove_session(owner.session);
             for (consumer, shard, queue) in consumers {

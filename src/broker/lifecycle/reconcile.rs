@@ -85,8 +85,9 @@ impl Lifecycle {
         self.local.spawn(self.clone().keep_tables_small());
         self.local.spawn(self.clone().keep_scrubbing());
         self.local.spawn(self.clone().replace_dispensable_shards());
-        self.local.spawn(self.sessions.clone().let_go_of_users(users));
         self.local.spawn(self.sessions.transactions.clone().recover());
+        self.local.spawn(self.sessions.clone().keep_counting_channels(users.clone()));
+        self.local.spawn(self.sessions.clone().close_sessions_of_deleted(users));
         let sessions = self.sessions.clone();
         self.local.spawn(async move { sessions.stay_current().await });
         self.local.spawn(self.clone().ask_what_became());

@@ -2,12 +2,12 @@
 //! carries messages is written by hand, so that bodies are not copied.
 
 use bytes::{Bytes, BytesMut};
-use ferrymq_core::LogPosition;
+use ferrymq_core::{ByteString, LogPosition};
 use ferrymq_queue::{CommandResult, ConsumerKey, Outcome, QueueId, Request, TransactionId, Unsettled, Window};
 use ferrymq_wire::{Malformed, Reader, Write};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Activation, ActiveConsumer};
+use super::{Account, Activation, ActiveConsumer, Usage};
 use crate::{
     archiving::{BackupStep, ShardBackup},
     gateway::{Deletion, Only},
@@ -78,6 +78,10 @@ pub(crate) enum Call {
     GoesOn { ordinal: u32 },
     /// Are you still committing this transaction? From level 9 on.
     HasTransaction { id: TransactionId },
+    /// Does a channel of yours take direct replies at this address? An earlier version refuses that.
+    HasReplyAddress { virtual_host: String, address: String },
+    /// How many connections and channels do these accounts have at your node? From level 9 on.
+    Usage { accounts: Vec<Account> },
 }
 
 impl Call {
@@ -146,7 +150,7 @@ pub(crate) enum Reply {
     Gone,
     /// What became of a queue that was to be deleted.
     Deletion(Deletion),
-    /// Whether a session is open.
+    /// Whether a session, or a reply address, is open.
     Session {
         open: bool,
     },
@@ -185,6 +189,8 @@ pub(crate) enum Reply {
     Transaction {
         open: bool,
     },
+    /// What the accounts use, in the order in which they were asked for.
+    Usage(Vec<Usage>),
 }
 
 /// A consumer, as it is attached.
@@ -368,6 +374,8 @@ pub(crate) enum Tell {
     Submit { shard: u32, request: Request, time: u64 },
     /// Messages for a consumer of yours.
     Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Vec<(Unsettled, Bytes)> },
+    /// A direct reply for a channel of yours, encoded. From level 9 on.
+    Reply { virtual_host: ByteString, message: Bytes },
     /// The rest.
     Notice(Notice),
 }
@@ -375,6 +383,7 @@ pub(crate) enum Tell {
 const SUBMIT: u8 = 1;
 const DELIVER: u8 = 2;
 const NOTICE: u8 = 3;
+const REPLY: u8 = 4;
 
 impl Tell {
     pub(crate) fn encode(&self) -> Bytes {
@@ -402,6 +411,11 @@ impl Tell {
                     out.write_u32(holding.returns);
                     out.write_bytes(bytes);
                 }
+            }
+            Self::Reply { virtual_host, message } => {
+                out.write_u8(REPLY);
+                out.write_bytes(virtual_host.as_bytes());
+                out.extend_from_slice(message);
             }
             Self::Notice(notice) => {
                 out.write_u8(NOTICE);
@@ -437,6 +451,7 @@ impl Tell {
                 }
                 Ok(Self::Deliver { shard, term, to, queue, messages })
             }
+            REPLY => Ok(Self::Reply { virtual_host: from.text("virtual host")?, message: from.rest() }),
             NOTICE => decode(&from.rest()).map(Self::Notice),
             value => Err(Malformed::Unknown { field: "message", value: value.into() }),
         }

@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     Connecting, Network, Receive, Stream,
+    allowance::Allowance,
     connection::{Answer, Asked, Outgoing, write},
     frame::{self, Hello, Kind},
     pings::{PING, Pings},
@@ -80,6 +81,7 @@ pub(crate) struct Peer {
     node: NodeId,
     address: String,
     lanes: [Slot; LANES],
+    allowance: Allowance,
     /// Ends the connections when this is dropped.
     _tasks: JoinSet<()>,
 }
@@ -100,7 +102,7 @@ impl Peer {
             let (network, receiver) = (network.clone(), receiver.clone());
             tasks.spawn(task::bound(keep_connected(network, node, address.clone(), hello, slot.clone(), receiver)));
         }
-        Self { node, address, lanes, _tasks: tasks }
+        Self { node, address, lanes, allowance: Allowance::new(), _tasks: tasks }
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -185,6 +187,13 @@ impl Peer {
     pub(crate) fn tell(&self, message: Bytes) {
         if let Some(open) = &*self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner) {
             open.out.send(Kind::Tell, 0, message);
+        }
+    }
+
+    /// As [`Peer::tell`], once the link's [`Allowance`] has room for so many bytes.
+    pub(crate) async fn tell_in_turn(&self, size: usize, encode: impl FnOnce() -> Bytes) {
+        if let Some(message) = self.allowance.charge(size, encode).await {
+            self.tell(message);
         }
     }
 
@@ -528,7 +537,13 @@ mod tests {
     async fn patient_call(pieces: Vec<Bytes>) -> (bool, u64) {
         let (out, _waiting) = Outgoing::new();
         let (asked, pings) = (Arc::new(Asked::default()), Arc::new(Pings::default()));
-        let peer = Peer { node: 2, address: String::new(), lanes: Default::default(), _tasks: JoinSet::new() };
+        let peer = Peer {
+            node: 2,
+            address: String::new(),
+            lanes: Default::default(),
+            allowance: Allowance::new(),
+            _tasks: JoinSet::new(),
+        };
         let open = Open { out: out.clone(), asked: asked.clone(), pings: pings.clone(), level: 0 };
         *peer.lanes[WORK].lock().unwrap() = Some(open);
         let (mut near, mut far) = tokio::io::duplex(4096);

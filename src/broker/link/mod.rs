@@ -11,16 +11,19 @@
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
 //! | `names.rs` | lookups of names by the operating system, shared by all who ask |
 //! | `dial.rs` | connections to one other node, kept up |
+//! | `allowance.rs` | bounds the direct replies that wait on a link |
 //! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
 //! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
 //! | `listen.rs` | connections from other nodes |
 //! | `call.rs` | what nodes ask and tell each other |
 //! | `activation.rs` | what nodes tell each other of single active consumers |
+//! | `usage.rs` | the counts of connections and channels in such a call |
 //! | `clock.rs` | what time it is, as the nodes agree |
 //! | `leaders.rs` | what nodes have reported: the shards that they lead, their alarms, and the epochs of their resyncs |
 //! | `reach.rs` | with which nodes this one is linked both ways |
 
 mod activation;
+mod allowance;
 mod call;
 mod clock;
 mod connection;
@@ -34,6 +37,7 @@ mod network;
 mod peers;
 mod pings;
 mod reach;
+mod usage;
 
 use std::{
     collections::HashMap,
@@ -55,6 +59,7 @@ pub(crate) use listen::listen;
 pub use names::resolve;
 pub use network::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
 pub(crate) use peers::{ANOTHER_TOKEN, ANOTHER_VOLUME, Peers};
+pub(crate) use usage::{Account, Usage};
 
 /// What a node does with what comes in. Implemented once, by the node.
 pub(crate) trait Receive: Send + Sync + 'static {

@@ -137,7 +137,7 @@ impl CatalogueClient {
 mod tests {
     use std::{collections::BTreeMap, future::ready, io, sync::Arc};
 
-    use ferrymq_core::{Event, EventReceiver, events};
+    use ferrymq_core::{Event, EventReceiver, VirtualHostName, events};
     use ferrymq_testkit::SimulatedDisk;
     use tokio::{
         io::duplex,
@@ -200,7 +200,16 @@ mod tests {
         tokio::spawn(listen(Box::new(FarEnds(far_ends)), other.clone()));
         own.peers.link_to(BTreeMap::from([(2, 1)]));
         let (events, told) = events();
-        own.sessions.all().insert(1, OpenSession { user: "app".into(), number: None, events, owned: BTreeMap::new() });
+        own.sessions.all().insert(
+            1,
+            OpenSession {
+                user: "app".into(),
+                number: None,
+                host: VirtualHostName::root(),
+                events,
+                owned: BTreeMap::new(),
+            },
+        );
         keep_current(&own, SECOND).await;
         assert!(own.peers.reaches(2));
         let current = own.clone();

@@ -117,6 +117,7 @@ impl Parts {
                     self.peers.notify(from, Notice::Detach { shard, queue: queue.get(), consumer: to.consumer });
                 }
             }
+            Tell::Reply { virtual_host, message } => self.sessions.replies.deliver(&virtual_host, &message),
             Tell::Notice(notice) => self.on_notice(from, notice),
         }
     }
@@ -270,6 +271,10 @@ impl Parts {
             Call::WasRemoved => Reply::Removed(self.lifecycle.was_removed().await.map_err(|error| error.to_string())?),
             Call::HasSession { run, session } => Reply::Session { open: self.sessions.has_session(run, session) },
             Call::HasTransaction { id } => Reply::Transaction { open: self.transactions.is_open(id) },
+            Call::HasReplyAddress { virtual_host, address } => {
+                Reply::Session { open: self.sessions.replies.is_open(&virtual_host, &address) }
+            }
+            Call::Usage { accounts } => Reply::Usage(self.sessions.limits.usage(&accounts)),
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),
                 in_reserve: self.local.willingness.is_in_reserve(),

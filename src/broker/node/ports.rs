@@ -27,15 +27,21 @@ impl Broker for Node {
             return Err(unavailable("the cluster is being restored; try again when it is ready"));
         }
         self.parts().catalogue.know_users().await?;
-        let there = self.parts().catalogue.read(|catalogue| catalogue.records.virtual_hosts.contains_key(name))?;
-        if !there {
+        let is_there = || self.parts().catalogue.read(|catalogue| catalogue.records.virtual_hosts.contains_key(name));
+        if !is_there()? {
+            // It may have been added at another node just now.
+            self.parts().catalogue.catch_up_unless_cut_off().await?;
+        }
+        if !is_there()? {
             return Err(Refusal::NotFound {
                 kind: Kind::VirtualHost,
                 name: name.to_owned(),
                 virtual_host: name.to_owned(),
             });
         }
-        Session::open(self.parts().sessions.clone(), identity, virtual_host, events)
+        let sessions = &self.parts().sessions;
+        let open = || Session::open(sessions.clone(), identity, virtual_host.clone(), events);
+        Box::pin(sessions.within_limits(&identity.user, name, open)).await
     }
 }
 

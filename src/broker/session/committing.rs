@@ -6,7 +6,7 @@ use ferrymq_core::{Committed, Message, Refusal, Transaction};
 use ferrymq_queue::{Obstacle, QueueId, Target};
 use tokio::task::coop::consume_budget;
 
-use super::Session;
+use super::{Session, replies::is_reply};
 use crate::{
     counters::Count,
     metadata::QueueLocation,
@@ -36,6 +36,7 @@ impl Session {
                     publishes.iter().for_each(|(message, _)| self.count_published(message));
                     counters.add(Count::Unroutable, unroutable.len() as u64);
                     counters.add(Count::TransactionsCommitted, 1);
+                    Box::pin(self.send_replies_among(&publishes)).await;
                 }
                 Err(_) => counters.add(Count::TransactionsFailed, 1),
             }
@@ -90,7 +91,7 @@ impl Session {
             let all = found.queues.into_iter().map(target(false)).chain(found.delayed.into_iter().map(target(true)));
             let targets: Vec<(u32, Target)> = all.filter(|(_, target)| !gone.contains(&target.queue)).collect();
             if targets.is_empty() {
-                committed.unroutable.push(position);
+                committed.unroutable.extend((!is_reply(message)).then_some(position));
             } else {
                 self.add_to_plan(&mut plan, message, targets)?;
             }

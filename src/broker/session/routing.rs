@@ -6,14 +6,15 @@ use ferrymq_catalogue::{Destinations, Routed, Routing, rights::Permission};
 use ferrymq_core::{Kind, Message, Refusal};
 use tokio::task::yield_now;
 
-use super::Session;
+use super::{Session, replies::is_reply};
 use crate::{
     metadata::{find_queues, finish_walk_with_misses},
     refusal::unavailable,
 };
 
 impl Session {
-    /// Checks that the user may publish a message, and returns where it goes. It is unroutable if both lists are empty.
+    /// Checks that the user may publish a message, and returns where it goes. Both lists are empty if it is unroutable,
+    /// or a direct reply without copies.
     ///
     /// The node catches up before it concludes anything from a binding, queue or exchange that it lacks. It also does so for a
     /// delayed message: the queue of a deleted exchange stays in its shard for a while, and would confirm the message.
@@ -26,6 +27,7 @@ impl Session {
             Ok((found, has_missed)) if !has_missed && !found.queues.is_empty() && found.delayed.is_empty() => {
                 return Ok(found);
             }
+            Ok((found, false)) if is_reply(message) => return Ok(found),
             Ok(_) | Err(Refusal::NotFound { .. } | Refusal::NoPartition { .. }) => {}
             Err(refusal) => return Err(refusal),
         }

@@ -1,0 +1,24 @@
+//! What nodes tell each other of their clients, for limits.
+
+use serde::{Deserialize, Serialize};
+
+/// Whose connections are counted together.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Account {
+    User(String),
+    VirtualHost(String),
+}
+
+impl Account {
+    pub(crate) fn name(&self) -> &str {
+        let (Self::User(name) | Self::VirtualHost(name)) = self;
+        name
+    }
+}
+
+/// What an account uses. Channels are counted for users only.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Usage {
+    pub(crate) connections: u32,
+    pub(crate) channels: u32,
+}
