@@ -139,6 +139,25 @@ def immediate_closes_the_connection(broker):
 
 
 @check
+def a_prefetch_size_closes_the_connection(broker):
+    with connection_refused(540, "NOT_IMPLEMENTED - prefetch_size!=0 (1)"):
+        broker.channel().basic_qos(prefetch_size=1)
+
+
+@check
+def recover_without_requeue_closes_the_connection(broker):
+    why = "recover with requeue=false is not supported; use requeue=true" if broker.is_ferrymq() else "requeue=false"
+    with connection_refused(540, f"NOT_IMPLEMENTED - {why}"):
+        broker.channel().basic_recover(requeue=False)
+
+
+@check
+def a_number_of_replicas_is_positive(broker):
+    is_invalid(broker, "x-quorum-initial-group-size", 0, "{value_zero,0}", QUORUM)
+    is_invalid(broker, "x-initial-cluster-size", 0, "{value_zero,0}", {"x-queue-type": "stream"})
+
+
+@check
 def a_connection_goes_on_after_its_secret_is_updated(broker):
     channel = broker.confirming()
     channel.connection.update_secret(broker.parameters.credentials.password, "it was renewed")
