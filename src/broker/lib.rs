@@ -26,7 +26,7 @@
 //! | `clients/` | `Sessions` | `sessions` | logins, open sessions, exclusive queues, readers of logs |
 //! | `archiving/` | `Backups` | `backups` | archive, backup, restore |
 //! | `lifecycle/` | `Lifecycle` | `lifecycle` | form, join, reconcile, transfer leadership, recover |
-//! | `admin/` | `Admin` | `admin` | topics, users, statistics |
+//! | `admin/` | `Admin` | `admin` | topics, users, virtual hosts, policies, statistics |
 //! | `node/` | `Parts` | | [`Node`]: builds the duties, starts and stops them, dispatches messages |
 //!
 //! | beside the rooms | what is in it |
@@ -66,16 +66,18 @@ mod timeouts;
 mod transactions;
 
 pub use admin::{
-    Binding, DeathCounts, LedShard, MessageCounts, Objects, QueueFigures, QueueInTopic, QueueTotals, QueueView,
-    ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal, TopicView, TransactionCounts, User,
-    UserDeclared, UserPermission, UserRefusal, UserView,
+    Binding, DeathCounts, Effective, HostRefusal, HostView, LedShard, MessageCounts, Objects, QueueFigures,
+    QueueInTopic, QueueTotals, QueueView, ShardCounts, Statistics, Topic, TopicList, TopicLog, TopicPage, TopicRefusal,
+    TopicView, TransactionCounts, User, UserDeclared, UserPermission, UserRefusal, UserView,
 };
 pub use archiving::{
     ArchiveFigures, ArchiveOpener, Archiving, BackupState, BackupView, LAG_BOUNDS as ARCHIVE_LAG_BOUNDS, RestoreTarget,
     SourceError, absent_shards,
 };
 pub use data::{DataProblem, DataReport, FileReport, SetAsideError, VerifyError, verify};
-pub use ferrymq_catalogue::LATEST_LEVEL;
+pub use ferrymq_catalogue::{
+    ApplyTo, HostSettings, LATEST_LEVEL, Managed, Policy, PolicyKind, TopicPermission, UserLimits, rights::Pattern,
+};
 pub use ferrymq_replication::Timing;
 use ferrymq_replication::majority;
 pub use identity::IdentityError;

@@ -3,11 +3,11 @@
 use std::{path::PathBuf, time::Duration};
 
 use ferrymq_admin_api::{
-    AdminError, AdminPort, Adoption, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining,
-    Formation, NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase, QueueInTopic, QueueView, Reason,
-    RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView, TopicBinding, TopicDeclaration,
-    TopicList, TopicLog, TopicRemoval, TopicView, TopicsAfter, UserDeclaration, UserList, UserRemoval, UserTaken,
-    UserView, UsersAfter, VirtualHostPort, ZoneOfNode,
+    AdminError, AdminPort, Adoption, Attributes, BackupRemoval, BackupRequest, BackupView, CatalogueView,
+    ClusterStatus, Draining, Effective, Formation, NewUser, NodeRemoval, NodeStatus, NodeView, Owner, Phase,
+    QueueInTopic, QueueView, Reason, RecoveryRequest, RecoveryView, Safety, ShardLoss, ShardRemoval, ShardView,
+    TopicBinding, TopicDeclaration, TopicList, TopicLog, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
+    UserList, UserRemoval, UserTaken, UserView, UsersAfter, ZoneOfNode,
 };
 use ferrymq_broker::{self as broker, FormError, Node, PlacementRefusal, TopicPage, TopicRefusal};
 
@@ -24,15 +24,13 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    fn formed(&self) -> Result<(), AdminError> {
+    pub(crate) fn formed(&self) -> Result<(), AdminError> {
         match self.node.membership() {
             Some(_) => Ok(()),
             None => Err(AdminError::new(Reason::NotFormed, "this broker belongs to no cluster yet")),
         }
     }
 }
-
-impl VirtualHostPort for Port {}
 
 impl AdminPort for Port {
     fn node(&self) -> NodeStatus {
@@ -289,7 +287,11 @@ fn topic_of(topic: TopicDeclaration) -> Result<broker::Topic, AdminError> {
         queues: topic
             .queues
             .into_iter()
-            .map(|queue| broker::QueueInTopic { name: queue.name, routing_keys: queue.routing_keys })
+            .map(|queue| broker::QueueInTopic {
+                name: queue.name,
+                routing_keys: queue.routing_keys,
+                attributes: queue.attributes.map(|all| (*all).into()).unwrap_or_default(),
+            })
             .collect(),
         log: topic.log.map(|log| broker::TopicLog {
             partitions: log.partitions,
@@ -323,7 +325,11 @@ fn view_of(view: broker::TopicView) -> TopicView {
             queues: topic
                 .queues
                 .into_iter()
-                .map(|queue| QueueInTopic { name: queue.name, routing_keys: queue.routing_keys, attributes: None })
+                .map(|queue| QueueInTopic {
+                    name: queue.name,
+                    routing_keys: queue.routing_keys,
+                    attributes: Attributes::from(queue.attributes).boxed(),
+                })
                 .collect(),
             log: topic.log.map(|log| TopicLog {
                 partitions: log.partitions,
@@ -341,9 +347,13 @@ fn view_of(view: broker::TopicView) -> TopicView {
     }
 }
 
-fn queue_of(queue: broker::QueueView) -> QueueView {
-    let broker::QueueView { name, messages, consumers, leader, waits } = queue;
-    QueueView { name, messages, consumers, leader, waits, effective: None }
+pub(crate) fn queue_of(queue: broker::QueueView) -> QueueView {
+    let broker::QueueView { name, messages, consumers, leader, waits, effective } = queue;
+    let effective = effective.and_then(|effective| {
+        let broker::Effective { attributes, policy, operator_policy, dead_letter_exchange_missing } = *effective;
+        Effective { attributes: attributes.into(), policy, operator_policy, dead_letter_exchange_missing }.boxed()
+    });
+    QueueView { name, messages, consumers, leader, waits, effective }
 }
 
 fn refused(refusal: TopicRefusal) -> AdminError {

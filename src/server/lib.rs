@@ -17,7 +17,7 @@
 //! | `admission.rs` | who is let in, and what the others are told |
 //! | `wary.rs` | a client's socket, of which little is kept and read before the login |
 //! | `descriptors.rs` | how many files and sockets may be open |
-//! | `admin.rs`, `users.rs`, `backups.rs` | the node as the admin port |
+//! | `admin.rs`, `users.rs`, `virtual_hosts.rs`, `backups.rs` | the node as the admin port |
 //! | `archives.rs` | archives, opened as the configuration says |
 //! | `metrics/` | the node in figures, as the text of OpenMetrics |
 //! | `disk.rs` | how full the disk is |
@@ -40,16 +40,18 @@ mod metrics;
 mod start;
 mod users;
 mod verify;
+mod virtual_hosts;
 mod wary;
 
 pub use archives::{ArchiveOpenError, open_archive};
 pub use ferrymq_amqp::check_publish;
-pub use ferrymq_broker::{DataProblem, DataReport, FileReport, VerifyError, absent_shards};
+pub use ferrymq_broker::{DataProblem, DataReport, FileReport, Pattern, VerifyError, absent_shards};
 pub use ferrymq_core::RoutingKey;
 pub use memory::worker_threads;
 pub use metrics::sample_metrics;
 pub use start::{Running, StartError, read_configuration, start};
 pub use verify::verify;
+pub use virtual_hosts::set_policy_key;
 
 /// The version that runs.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

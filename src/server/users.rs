@@ -1,6 +1,8 @@
 //! Users: the node's own words, in those of the admin API.
 
-use ferrymq_admin_api::{AdminError, Owner, Permission, Reason, UserDeclaration, UserDeclared, UserView};
+use ferrymq_admin_api::{
+    AdminError, Owner, Permission, Reason, Restrictions, TopicPermission, UserDeclaration, UserDeclared, UserView,
+};
 use ferrymq_broker::{self as broker, UserRefusal};
 
 pub(crate) fn user_of(user: UserDeclaration) -> broker::User {
@@ -17,6 +19,7 @@ pub(crate) fn user_of(user: UserDeclaration) -> broker::User {
         password: user.password,
         password_version: user.password_version,
         permissions: user.permissions.into_iter().map(permission).collect(),
+        limits: limits_of(user.restrictions),
     }
 }
 
@@ -31,9 +34,32 @@ pub(crate) fn view_of(view: broker::UserView) -> UserView {
         owner: (!declared.owner_uid.is_empty()).then_some(Owner { name: declared.owner_name, uid: declared.owner_uid }),
         password_version: declared.password_version,
         permissions: declared.permissions.into_iter().map(permission).collect(),
-        restrictions: Default::default(),
+        restrictions: restrictions_of(declared.limits),
     });
     UserView { name: view.name, declared }
+}
+
+fn limits_of(Restrictions { topic_permissions, max_connections, max_channels }: Restrictions) -> broker::UserLimits {
+    let convert = |TopicPermission { virtual_host, exchange, write, read }| broker::TopicPermission {
+        virtual_host,
+        exchange,
+        write,
+        read,
+    };
+    let topic_permissions = topic_permissions.into_iter().map(convert).collect();
+    broker::UserLimits { topic_permissions, max_connections, max_channels }
+}
+
+fn restrictions_of(limits: broker::UserLimits) -> Restrictions {
+    let broker::UserLimits { topic_permissions, max_connections, max_channels } = limits;
+    let convert = |broker::TopicPermission { virtual_host, exchange, write, read }| TopicPermission {
+        virtual_host,
+        exchange,
+        write,
+        read,
+    };
+    let topic_permissions = topic_permissions.into_iter().map(convert).collect();
+    Restrictions { topic_permissions, max_connections, max_channels }
 }
 
 pub(crate) fn refused(refusal: UserRefusal) -> AdminError {

@@ -4,8 +4,8 @@ use std::future::Future;
 
 use crate::{
     AdminError, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Draining, Formation, NewUser,
-    NodeRemoval, NodeStatus, PolicyDeclaration, PolicyRemoval, QueueLookup, QueueView, Reason, RecoveryRequest,
-    RecoveryView, Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter,
+    NodeRemoval, NodeStatus, PolicyDeclaration, PolicyRemoval, QueueLookup, QueueView, RecoveryRequest, RecoveryView,
+    Safety, ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter,
     UserDeclaration, UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHost, VirtualHostRemoval,
     VirtualHostSet, VirtualHostView, ZoneOfNode,
 };
@@ -93,46 +93,27 @@ pub trait AdminPort: VirtualHostPort + Clone + Send + Sync + 'static {
 /// The part of [`AdminPort`] for virtual hosts and policies. A node without a majority refuses every call.
 pub trait VirtualHostPort {
     /// Returns all virtual hosts and their policies, with every change that was answered before.
-    fn virtual_hosts(&self) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send {
-        not_served()
-    }
+    fn virtual_hosts(&self) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send;
 
     /// Replaces the managed settings and policies, and returns all virtual hosts as they are then.
     fn declare_virtual_hosts(
         &self,
-        _set: VirtualHostSet,
-        _seen: Option<u64>,
-    ) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send {
-        not_served()
-    }
+        set: VirtualHostSet,
+        seen: Option<u64>,
+    ) -> impl Future<Output = Result<Vec<VirtualHostView>, AdminError>> + Send;
 
     /// Creates a virtual host, or replaces its settings.
-    fn put_virtual_host(&self, _host: VirtualHost) -> impl Future<Output = Result<(), AdminError>> + Send {
-        not_served()
-    }
+    fn put_virtual_host(&self, host: VirtualHost) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Deletes a virtual host with all that is in it; succeeds where it does not exist.
-    fn remove_virtual_host(&self, _removal: VirtualHostRemoval) -> impl Future<Output = Result<(), AdminError>> + Send {
-        not_served()
-    }
+    fn remove_virtual_host(&self, removal: VirtualHostRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Creates or replaces a policy.
-    fn put_policy(&self, _policy: PolicyDeclaration) -> impl Future<Output = Result<(), AdminError>> + Send {
-        not_served()
-    }
+    fn put_policy(&self, policy: PolicyDeclaration) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Deletes a policy; succeeds where it does not exist.
-    fn remove_policy(&self, _removal: PolicyRemoval) -> impl Future<Output = Result<(), AdminError>> + Send {
-        not_served()
-    }
+    fn remove_policy(&self, removal: PolicyRemoval) -> impl Future<Output = Result<(), AdminError>> + Send;
 
     /// Returns a queue with its effective attributes and its policies.
-    fn queue(&self, _lookup: QueueLookup) -> impl Future<Output = Result<QueueView, AdminError>> + Send {
-        not_served()
-    }
-}
-
-/// Answers as a node of a build without policies does.
-async fn not_served<T>() -> Result<T, AdminError> {
-    Err(AdminError::new(Reason::NotFound, "this is not a call that is served here"))
+    fn queue(&self, lookup: QueueLookup) -> impl Future<Output = Result<QueueView, AdminError>> + Send;
 }

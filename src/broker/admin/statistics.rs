@@ -129,7 +129,7 @@ pub struct ShardCounts {
 /// Queues of the shards that a node leads: over all nodes, every queue counts once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueTotals {
-    /// Queues that are no logs.
+    /// Queues that are no logs, and do not belong to a delayed exchange.
     pub queues: u64,
     /// Messages in them that nobody holds.
     pub ready: u64,
@@ -362,8 +362,9 @@ impl Admin {
                 let from = content.queues.range(prefix.to_owned()..);
                 from.take_while(|(name, _)| name.starts_with(prefix)).map(move |(name, queue)| (host, name, queue))
             });
-            let mut wanted =
-                queues.filter(|(.., queue)| queue.exclusive.is_none() && shards.contains_key(&queue.shard));
+            let mut wanted = queues.filter(|(.., queue)| {
+                queue.exclusive.is_none() && !catalogue.is_internal_queue(queue.id) && shards.contains_key(&queue.shard)
+            });
             let named = wanted.by_ref().take(most).map(|(host, name, queue)| {
                 let log = catalogue.logs.queues.contains_key(&queue.id);
                 let (virtual_host, name) = (host.clone(), name.clone());

@@ -7,18 +7,16 @@ use std::{
 };
 
 use ferrymq_catalogue::{
-    Answer, Catalogue, Command, Denied, MOST_OF_A_TOPIC, Retention, TopicBindingSpec, TopicLogSpec, TopicQueueSpec,
-    TopicSpec,
+    Answer, Catalogue, Command, Denied, MOST_OF_A_TOPIC, Retention, TopicAttributes, TopicBindingSpec, TopicLogSpec,
+    TopicQueueSpec, TopicSpec,
 };
-use ferrymq_core::{ExchangeKind, LogDeclaration, Refusal};
+use ferrymq_core::{ExchangeKind, LogDeclaration, QueueAttributes, Refusal};
 use futures::future::{join_all, try_join_all};
 use tokio::time::timeout;
 
-use super::{Admin, topic_names::check_names};
+use super::{Admin, QueueView, topic_names::check_names};
 use crate::{
     gateway::{Deletion, Only},
-    lifecycle::{Led, ShardView, shard_view},
-    link::QueueCounts,
     metadata::QueueLocation,
     refusal::refusal_of,
 };
@@ -70,12 +68,14 @@ pub struct Binding {
 }
 
 /// A queue of a topic.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QueueInTopic {
     /// Its name.
     pub name: String,
     /// The keys or patterns by which it is bound to the topic's exchange.
     pub routing_keys: Vec<String>,
+    /// The attributes that the topic gives it.
+    pub attributes: QueueAttributes,
 }
 
 /// A topic, as it is.
@@ -93,21 +93,6 @@ pub struct TopicView {
     pub queues: Vec<QueueView>,
     /// Its partitions.
     pub partitions: Vec<QueueView>,
-}
-
-/// A queue, as it is.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueueView {
-    /// Its name.
-    pub name: String,
-    /// Its messages.
-    pub messages: u64,
-    /// Its consumers.
-    pub consumers: u32,
-    /// The node that leads its shard. Where there is none, its messages and consumers are not known, and count as 0.
-    pub leader: Option<u64>,
-    /// Its shard has no leader, or one whose majority is out of reach.
-    pub waits: bool,
 }
 
 /// Why a topic was not declared or removed.
@@ -158,10 +143,11 @@ impl Admin {
         // What was declared before decides what goes now.
         self.catalogue.catch_up().await?;
         let (spec, missing) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(&spec_of(&topic)))?;
-        let log = topic.log.map(log_of);
+        let (log, attributes) = (topic.log.map(log_of), attributes_of(&topic));
         let key = (spec.virtual_host.clone(), spec.name.clone());
         let (current, kept) = self.catalogue.read(|catalogue| {
-            let same = catalogue.records.topics.get(&key).is_some_and(|record| record.spec == spec);
+            let same = catalogue.records.topics.get(&key).is_some_and(|record| record.spec == spec)
+                && *catalogue.topic_attributes(&spec) == attributes;
             let kept = catalogue.topic_log(&spec);
             (same && kept == log && catalogue.drift(&spec).is_empty(), kept)
         })?;
@@ -179,8 +165,12 @@ impl Admin {
             if let Some(why) = self.catalogue.read(|catalogue| catalogue.lacks_nodes_for(&spec, log))? {
                 return Err(TopicRefusal::Unavailable(why));
             }
-            self.delete_left_out(&spec, log, moving, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
-            self.declare_spec(spec.clone(), log, &mut seen).await?.map_err(|why| topic_refusal(why, &topic))?;
+            self.delete_left_out(&spec, log, attributes.clone(), moving, &mut seen)
+                .await?
+                .map_err(|why| topic_refusal(why, &topic))?;
+            self.declare_spec(spec.clone(), log, attributes, &mut seen)
+                .await?
+                .map_err(|why| topic_refusal(why, &topic))?;
         }
         if let Some(source) = missing {
             return Err(TopicRefusal::NotFound(format!(
@@ -195,14 +185,11 @@ impl Admin {
         &self,
         spec: TopicSpec,
         log: Option<TopicLogSpec>,
+        attributes: TopicAttributes,
         seen: &mut Option<u64>,
     ) -> Result<Result<(), Denied>, TopicRefusal> {
         self.take_room_for(&spec)?;
-        let (topic, empty) = (spec.clone(), Vec::new());
-        let command = match log {
-            Some(log) => Command::DeclareTopicWithLog { topic, empty, log },
-            None => Command::DeclareTopic { topic, empty },
-        };
+        let command = Command::declare_topic(spec.clone(), log, attributes);
         let answer = self.catalogue.propose_as_seen(command, seen).await?;
         self.topic_room.give_back(&spec);
         if let Answer::Denied(why) = answer {
@@ -220,6 +207,7 @@ impl Admin {
         &self,
         spec: &TopicSpec,
         log: Option<TopicLogSpec>,
+        mut attributes: TopicAttributes,
         moving: &[String],
         seen: &mut Option<u64>,
     ) -> Result<Result<(), Denied>, TopicRefusal> {
@@ -233,7 +221,10 @@ impl Admin {
         let mut both = spec.clone();
         both.queues.extend(left_out.iter().map(|queue| TopicQueueSpec { name: queue.name.clone(), keys: Vec::new() }));
         both.queues.truncate(MOST_OF_A_TOPIC);
-        if let Err(why) = self.declare_spec(both, log, seen).await? {
+        // A queue that stays behind keeps its attributes.
+        let mut before = self.catalogue.read(|catalogue| catalogue.topic_attributes(spec).clone())?;
+        attributes.extend(both.queues.iter().skip(spec.queues.len()).filter_map(|it| before.remove_entry(&it.name)));
+        if let Err(why) = self.declare_spec(both, log, attributes, seen).await? {
             return Ok(Err(why));
         }
         let counted = self.messages_in(&left_out).await;
@@ -300,31 +291,15 @@ impl Admin {
     pub(super) async fn topic_views(&self, specs: Vec<TopicSpec>) -> Result<Vec<TopicView>, TopicRefusal> {
         let found: Vec<Found> =
             self.catalogue.read(|catalogue| specs.into_iter().map(|spec| Found::of(catalogue, spec)).collect())?;
-        let by_shard = by_shard(found.iter().flat_map(Found::places).map(|place| (place.shard, place.id)));
-        let reports = self.replicas.gather_reports().await;
-        let led = Led::by_shard(&reports);
-        let shards: BTreeMap<u32, ShardView> = self.catalogue.read(|catalogue| {
-            let placed = by_shard.keys().filter_map(|shard| Some((*shard, catalogue.records.shards.get(shard)?)));
-            placed.map(|(id, record)| (id, shard_view(id, record.placed_on.clone(), led.get(&id)))).collect()
-        })?;
-        let leader = |shard: u32| shards.get(&shard).and_then(|view| view.leader);
-        // One without a leader cannot be counted, and keeps nobody from hearing of the others.
-        let counted = by_shard.iter().filter(|(shard, _)| leader(**shard).is_some()).map(async |(shard, ids)| {
-            let counts = self.shards.count(*shard, ids.clone(), false).await?;
-            Ok::<_, Refusal>(ids.iter().copied().zip(counts).collect::<Vec<_>>())
-        });
-        let counts: HashMap<u64, QueueCounts> = try_join_all(counted).await?.into_iter().flatten().collect();
-        let view = |place: Location| {
-            let QueueCounts { messages, consumers, .. } = counts.get(&place.id).copied().unwrap_or_default();
-            let waits = shards.get(&place.shard).is_none_or(|shard| !shard.is_led(|node| reports.contains_key(&node)));
-            QueueView { name: place.name, messages, consumers, leader: leader(place.shard), waits }
-        };
+        let by_shard = by_shard(found.iter().flat_map(Found::places).map(|place| (place.shard, place.id.get())));
+        let reports = self.queue_reports(by_shard).await?;
+        let view = |place| self.queue_view(place, &reports);
         let views = found.into_iter().map(|found| {
-            let replicated = found.places().all(|place| shards.get(&place.shard).is_some_and(ShardView::is_healthy));
+            let replicated = found.places().all(|place| reports.is_replicated(place));
             TopicView {
                 replicated,
                 fewer_mirrors: found.fewer_mirrors,
-                topic: topic_of(found.spec, found.log),
+                topic: topic_of(found.spec, found.log, found.attributes),
                 drift: found.drift,
                 queues: found.queues.into_iter().map(view).collect(),
                 partitions: found.partitions.into_iter().map(view).collect(),
@@ -389,7 +364,8 @@ impl Admin {
         }
         // An exchange that is gone, as one that went with the binding of a deleted queue, would have all of it denied.
         let (possible, _) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(spec))?;
-        if let Err(why) = self.declare_spec(possible, log, &mut seen).await? {
+        let attributes = self.catalogue.read(|catalogue| catalogue.topic_attributes(spec).clone())?;
+        if let Err(why) = self.declare_spec(possible, log, attributes, &mut seen).await? {
             tracing::warn!(topic = spec.name, ?why, "the queues of a topic that stays are not there again");
         }
         Ok(())
@@ -473,30 +449,22 @@ struct Found {
     log: Option<TopicLogSpec>,
     drift: String,
     fewer_mirrors: Option<u8>,
-    queues: Vec<Location>,
-    partitions: Vec<Location>,
-}
-
-/// Where a queue is.
-struct Location {
-    name: String,
-    id: u64,
-    shard: u32,
+    attributes: TopicAttributes,
+    queues: Vec<QueueLocation>,
+    partitions: Vec<QueueLocation>,
 }
 
 impl Found {
     fn of(catalogue: &Catalogue, spec: TopicSpec) -> Self {
-        let place = |name: String| {
-            let record = catalogue.queue(&spec.virtual_host, &name)?;
-            Some(Location { id: record.id, shard: record.shard, name })
-        };
-        let queues: Vec<Location> = spec.queues.iter().filter_map(|queue| place(queue.name.clone())).collect();
-        let partitions: Vec<Location> = catalogue.partitions_of(&spec).into_iter().filter_map(place).collect();
+        let place = |name: &String| place_of(catalogue, &spec.virtual_host, name);
+        let queues: Vec<_> = spec.queues.iter().filter_map(|queue| place(&queue.name)).collect();
+        let partitions: Vec<_> = catalogue.partitions_of(&spec).iter().filter_map(place).collect();
+        let (log, attributes) = (catalogue.topic_log(&spec), catalogue.topic_attributes(&spec).clone());
         let fewer_mirrors = catalogue.fewer_mirrors(&spec, queues.iter().chain(&partitions).map(|place| place.shard));
-        Self { log: catalogue.topic_log(&spec), drift: catalogue.drift(&spec), fewer_mirrors, queues, partitions, spec }
+        Self { log, attributes, drift: catalogue.drift(&spec), fewer_mirrors, queues, partitions, spec }
     }
 
-    fn places(&self) -> impl Iterator<Item = &Location> {
+    fn places(&self) -> impl Iterator<Item = &QueueLocation> {
         self.queues.iter().chain(&self.partitions)
     }
 }
@@ -540,11 +508,16 @@ fn spec_of(topic: &Topic) -> TopicSpec {
     }
 }
 
+fn attributes_of(topic: &Topic) -> TopicAttributes {
+    let with_any = topic.queues.iter().filter(|queue| !queue.attributes.is_empty());
+    with_any.map(|queue| (queue.name.clone(), queue.attributes.clone())).collect()
+}
+
 fn log_of(log: TopicLog) -> TopicLogSpec {
     TopicLogSpec { partitions: log.partitions, retention: Retention::of(log.retention) }
 }
 
-fn topic_of(spec: TopicSpec, log: Option<TopicLogSpec>) -> Topic {
+fn topic_of(spec: TopicSpec, log: Option<TopicLogSpec>, mut attributes: TopicAttributes) -> Topic {
     Topic {
         virtual_host: spec.virtual_host,
         name: spec.name,
@@ -561,7 +534,11 @@ fn topic_of(spec: TopicSpec, log: Option<TopicLogSpec>) -> Topic {
         queues: spec
             .queues
             .into_iter()
-            .map(|queue| QueueInTopic { name: queue.name, routing_keys: queue.keys })
+            .map(|queue| QueueInTopic {
+                attributes: attributes.remove(&queue.name).unwrap_or_default(),
+                name: queue.name,
+                routing_keys: queue.keys,
+            })
             .collect(),
         log: log.map(|log| TopicLog { partitions: log.partitions, retention: log.retention.declaration() }),
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, num::NonZeroUsize, ops::Bound};
 
-use ferrymq_catalogue::{Answer, Command, Denied, PermissionRecord, UserRecord, UserSpec, rights::Pattern};
+use ferrymq_catalogue::{Answer, Command, Denied, PermissionRecord, UserLimits, UserRecord, UserSpec, rights::Pattern};
 use ferrymq_core::{Refusal, VirtualHostName};
 
 use super::Admin;
@@ -30,6 +30,8 @@ pub struct User {
     pub password_version: String,
     /// What it may do; nothing where there is none.
     pub permissions: Vec<UserPermission>,
+    /// Its limits and topic permissions.
+    pub limits: UserLimits,
 }
 
 /// What a user may do on a virtual host: regular expressions for the names of exchanges and queues; an empty one matches none.
@@ -65,6 +67,8 @@ pub struct UserDeclared {
     pub password_version: String,
     /// What it may do.
     pub permissions: Vec<UserPermission>,
+    /// Its limits and topic permissions.
+    pub limits: UserLimits,
 }
 
 /// Why a user was not declared or removed.
@@ -116,12 +120,14 @@ impl From<Denied> for UserRefusal {
 impl Admin {
     pub(crate) async fn declare_user_as(&self, user: User, mut seen: Option<u64>) -> Result<UserView, UserRefusal> {
         check(&user)?;
-        let password = user.password.clone();
+        let (password, limits) = (user.password.clone(), user.limits.clone());
         let spec = spec_of(user);
         // Where this copy is behind, it may be what was declared before the last time.
         self.catalogue.catch_up().await?;
-        let kept = self.catalogue.read(|catalogue| catalogue.declared_user(&spec.name).cloned())?;
-        if kept.as_ref() != Some(&spec) {
+        let (kept, has_limits) = self.catalogue.read(|catalogue| {
+            (catalogue.declared_user(&spec.name).cloned(), *catalogue.user_limits(&spec.name) == limits)
+        })?;
+        if kept.as_ref() != Some(&spec) || !has_limits {
             let same = kept.is_some_and(|kept| kept.password_version == spec.password_version);
             let password_hash = match same {
                 true => None,
@@ -130,12 +136,12 @@ impl Admin {
                     Some(hashed.map_err(|error| UserRefusal::Unavailable(error.to_string()))?)
                 }
             };
-            let command = Command::DeclareUser { user: spec.clone(), password_hash };
+            let command = Command::declare_user(spec.clone(), password_hash, limits.clone());
             if let Answer::Denied(why) = self.catalogue.propose_as_seen(command, &mut seen).await? {
                 return Err(why.into());
             }
         }
-        Ok(UserView { name: spec.name.clone(), declared: Some(declared(&spec)) })
+        Ok(UserView { name: spec.name.clone(), declared: Some(declared(&spec, &limits)) })
     }
 
     pub(crate) async fn user_views(
@@ -156,7 +162,11 @@ impl Admin {
                 for it in spec.into_iter().flat_map(|spec| &spec.permissions) {
                     bytes += it.virtual_host.len() + it.configure.len() + it.write.len() + it.read.len();
                 }
-                views.push(UserView { name: name.clone(), declared: spec.map(declared) });
+                let limits = catalogue.user_limits(name);
+                for it in &limits.topic_permissions {
+                    bytes += it.virtual_host.len() + it.exchange.len() + it.write.len() + it.read.len();
+                }
+                views.push(UserView { name: name.clone(), declared: spec.map(|spec| declared(spec, limits)) });
             }
             (views, false)
         })?;
@@ -231,7 +241,7 @@ fn check(user: &User) -> Result<(), UserRefusal> {
             }
         }
     }
-    Ok(())
+    user.limits.check(name).or_else(invalid)
 }
 
 fn spec_of(user: User) -> UserSpec {
@@ -250,7 +260,7 @@ fn spec_of(user: User) -> UserSpec {
     }
 }
 
-fn declared(spec: &UserSpec) -> UserDeclared {
+fn declared(spec: &UserSpec, limits: &UserLimits) -> UserDeclared {
     let permission = |permission: &PermissionRecord| UserPermission {
         virtual_host: permission.virtual_host.clone(),
         configure: permission.configure.clone(),
@@ -262,5 +272,6 @@ fn declared(spec: &UserSpec) -> UserDeclared {
         owner_uid: spec.owner_uid.clone(),
         password_version: spec.password_version.clone(),
         permissions: spec.permissions.iter().map(permission).collect(),
+        limits: limits.clone(),
     }
 }

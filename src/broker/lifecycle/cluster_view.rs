@@ -246,7 +246,7 @@ impl Lifecycle {
             .catalogue
             .read(|catalogue| {
                 let records = &catalogue.records;
-                let queues = records.virtual_hosts.values().map(|content| content.queues.len() as u64).sum();
+                let queues = records.virtual_hosts.keys().map(|host| catalogue.queue_count(host)).sum();
                 catalogue
                     .is_formed()
                     .then(|| (records.cluster_id.clone(), records.nodes.clone(), records.shards.clone(), queues))

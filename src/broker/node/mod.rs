@@ -9,6 +9,7 @@
 //! | `ports.rs` | the node as the port of front ends |
 //! | `start.rs` | [`Node`]: starting, and what it is asked from outside |
 //! | `stop.rs` | handing over, and stopping |
+//! | `virtual_hosts.rs` | what it is asked about virtual hosts and policies |
 
 mod dispatch;
 #[cfg(test)]
@@ -19,6 +20,7 @@ mod parts;
 mod ports;
 mod start;
 mod stop;
+mod virtual_hosts;
 
 #[cfg(feature = "simulation")]
 pub use inspection::ReplicaState;

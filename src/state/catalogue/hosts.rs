@@ -36,6 +36,12 @@ impl Catalogue {
         self.extensions.hosts.get(host).is_some_and(|record| record.managed)
     }
 
+    /// Returns how many queues a virtual host has, without those of delayed exchanges.
+    pub fn queue_count(&self, host: &str) -> u64 {
+        let all = self.records.virtual_hosts.get(host).map_or(0, |content| content.queues.len());
+        all.saturating_sub(self.internal_queues_in(host)) as u64
+    }
+
     /// Returns the denial where the virtual host has no room for those of these queues that are new.
     pub(crate) fn over_queue_limit(&self, host: &str, queues: impl IntoIterator<Item: AsRef<str>>) -> Option<Answer> {
         let most = self.host_settings(host).max_queues?;

@@ -44,6 +44,7 @@ mod offsets;
 mod one_way;
 mod outages;
 mod passed_on;
+mod policies;
 mod queues;
 mod reads;
 mod recovering;

@@ -6,7 +6,11 @@ use ferrymq_core::{ExchangeDeclaration, ExchangeKind, LogDeclaration};
 use super::*;
 
 pub(super) fn topic(name: &str, queues: &[&str]) -> Topic {
-    let queue = |name: &&str| QueueInTopic { name: (*name).to_owned(), routing_keys: vec![String::new()] };
+    let queue = |name: &&str| QueueInTopic {
+        name: (*name).to_owned(),
+        routing_keys: vec![String::new()],
+        ..Default::default()
+    };
     Topic {
         virtual_host: "/".into(),
         name: name.into(),
@@ -579,7 +583,11 @@ async fn a_topic_that_lacks_thousands_of_bindings_is_listed_in_few_words() {
         let cluster = Cluster::of(1).await;
         let node = cluster.node(0);
         node.declare_topic(topic("source", &[]), None).await.unwrap();
-        let queue = |number: u32| QueueInTopic { name: format!("{number:0250}"), routing_keys: vec![String::new()] };
+        let queue = |number: u32| QueueInTopic {
+            name: format!("{number:0250}"),
+            routing_keys: vec![String::new()],
+            ..Default::default()
+        };
         let from = |number: u32| Binding { source: "source".into(), routing_key: format!("{number:0250}") };
         let (queues, bindings) = ((0..64).map(queue).collect(), (0..128).map(from).collect());
         node.declare_topic(Topic { queues, bindings, ..topic("life", &[]) }, None).await.unwrap();

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// May read what begins with `orders.`, and write nothing.
-fn reader(owner: &str, password: &str) -> User {
+pub(super) fn reader(owner: &str, password: &str) -> User {
     User {
         name: "reader".into(),
         owner_name: format!("shop/{owner}"),
@@ -19,6 +19,7 @@ fn reader(owner: &str, password: &str) -> User {
         password: password.into(),
         password_version: format!("of {password}"),
         permissions: vec![permission("", "", "^orders\\.")],
+        limits: Default::default(),
     }
 }
 
