@@ -137,7 +137,8 @@ impl Home {
     /// What `ferrymq ctl` says of its first broker.
     pub(crate) fn ctl(&self, command: &str) -> String {
         let config = self.configuration(0);
-        let output = Command::new(binary()).args(["ctl", "--config"]).arg(config).arg(command).output().unwrap();
+        let output =
+            Command::new(binary()).args(["ctl", "--config"]).arg(config).args(command.split(' ')).output().unwrap();
         let told = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "ctl {command}: {told}{}", String::from_utf8_lossy(&output.stderr));
         told

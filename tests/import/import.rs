@@ -51,6 +51,12 @@ impl Import {
         self
     }
 
+    /// The same into another address.
+    pub(crate) fn target(mut self, uri: &str) -> Self {
+        uri.clone_into(&mut self.to);
+        self
+    }
+
     /// The same with another management API.
     pub(crate) fn managed_at(mut self, url: &str) -> Self {
         url.clone_into(&mut self.management);

@@ -6,7 +6,7 @@
 //! | `wire.rs` | what is between it and the import, and can be cut |
 //! | `import.rs` | the command, its runs, and how far they are |
 //! | `goods.rs` | messages that tell which they are |
-//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs`, `retries.rs` | the tests |
+//! | `main.rs`, `expiry.rs`, `large.rs`, `limits.rs`, `retries.rs`, `rules.rs` | the tests |
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on ends so, and says why")]
 
@@ -20,6 +20,7 @@ mod large;
 mod limits;
 mod rabbit;
 mod retries;
+mod rules;
 mod wire;
 
 use dev::{Home, small_shop};
@@ -538,11 +539,10 @@ async fn definitions_are_made_and_what_is_not_there_is_said() {
         let told = import.succeeds(&[more]);
         for part in [
             "binding   orders -> paid  'paid.#'",
-            "argument  short",
-            "x-message-ttl: 60000 is not in FerryMQ; the queue is made without",
-            "of the type 'headers'",
+            "classic x-message-ttl=60000",
+            "exchange  by-header       headers",
             "write a User with `permissions: [{configure: '.*', write: '.*', read: '.*'}]`",
-            "{write: '^a', read: '^b'} of exchange 'amq.topic'",
+            "`topicPermissions: [{exchange: 'amq.topic', write: '^a', read: '^b'}]`",
         ] {
             assert!(told.contains(part), "{part}: {told}");
         }

@@ -44,6 +44,11 @@ impl Rabbit {
         must("PUT", &format!("/api/topic-permissions/{}/guest", self.virtual_host), keys);
     }
 
+    /// Puts something of its virtual host by the management API, such as `policies` and `cap`.
+    pub(crate) fn put(&self, kind: &str, name: &str, body: &serde_json::Value) {
+        must("PUT", &format!("/api/{kind}/{}/{name}", self.virtual_host), &body.to_string());
+    }
+
     /// Waits until the totals of its only queue have so many messages.
     pub(crate) fn wait_for_total(&self, messages: u64) {
         let path = format!("/api/queues/{}?disable_stats=true&enable_queue_totals=true", self.virtual_host);

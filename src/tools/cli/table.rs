@@ -18,6 +18,11 @@ impl Table {
         self.rows.push(cells.map(|cell| plain(&cell)).to_vec());
     }
 
+    /// Returns it as a paragraph to follow another table, or nothing where it has no rows.
+    pub(crate) fn appendix(&self) -> String {
+        if self.rows.len() > 1 { format!("\n{self}") } else { String::new() }
+    }
+
     fn width(&self, column: usize) -> usize {
         self.rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0).max(1)
     }
@@ -27,6 +32,16 @@ impl Table {
 /// looks at it.
 pub(crate) fn plain(text: &str) -> String {
     text.chars().map(|letter| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter }).collect()
+}
+
+/// Returns a cell of names and values: `a=1 b=2`.
+pub(crate) fn pairs(all: impl IntoIterator<Item = (impl fmt::Display, impl fmt::Display)>) -> String {
+    all.into_iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the cell of a value that may be absent.
+pub(crate) fn optional(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 impl fmt::Display for Table {

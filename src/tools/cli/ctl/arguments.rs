@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{BackupArguments, ImportArguments, RestoreArguments};
+use super::{BackupArguments, HostCommand, ImportArguments, PolicyCommand, RestoreArguments};
 
 /// Asks a broker, or tells it something, by its admin API; or looks at the data of one that does not run.
 #[derive(Debug, Clone, Args)]
@@ -53,6 +53,21 @@ pub enum Command {
     Topics,
     /// Shows the users and what they may do.
     Users,
+    /// Shows any queue with the attributes that are in force, and its policies.
+    Queue {
+        /// Its name.
+        name: String,
+
+        /// Its virtual host.
+        #[arg(long, default_value = "/")]
+        vhost: String,
+    },
+    /// Lists, sets and deletes virtual hosts.
+    #[command(subcommand)]
+    Vhost(HostCommand),
+    /// Lists, sets and deletes policies and operator policies.
+    #[command(subcommand)]
+    Policy(PolicyCommand),
     /// Says whether the broker may stop without a shard losing its majority; ends with 0 only where it may.
     SafeToStop,
     /// Gives all that the broker leads to others; until it is started again, it gets only what a leader cannot keep.

@@ -6,13 +6,14 @@
 //! | `arguments.rs` | what is typed |
 //! | `target.rs` | which broker is meant, and its token |
 //! | `print.rs` | answers as tables |
+//! | `virtual_hosts.rs`, `policies.rs` | what `ctl vhost` and `ctl policy` do |
 //! | `drain.rs` | what `ctl drain` and `ctl remove` do |
 //! | `give_up.rs` | what `ctl give-up` does |
 //! | `recover.rs` | what `ctl recover` does |
 //! | `journal.rs` | what `ctl journal` does |
 //! | `backup/` | what `ctl backup` does, which asks an archive |
 //! | `restore/` | what `ctl restore` does, which runs a broker for it |
-//! | `import/` | what `ctl import` does, which asks no admin API |
+//! | `import/` | what `ctl import` does |
 
 mod arguments;
 mod backup;
@@ -20,19 +21,23 @@ mod drain;
 mod give_up;
 mod import;
 mod journal;
+mod policies;
 mod print;
 mod recover;
 mod restore;
 mod target;
+mod virtual_hosts;
 
-use ferrymq_admin_api::{CallError, Client, Formation, Reason};
+use ferrymq_admin_api::{CallError, Client, Formation, QueueLookup, Reason};
 use futures::future::LocalBoxFuture;
 
 pub use arguments::{Arguments, Command, Journal};
 pub use backup::{ArchiveArguments, BackupArguments, BackupCommand, BackupError, Moment};
 pub use import::{Hidden, ImportArguments, ImportError, Side};
+pub use policies::{PolicyCommand, PolicyName};
 pub use restore::{RestoreArguments, RestoreError};
 pub use target::TargetError;
+pub use virtual_hosts::HostCommand;
 
 use crate::told::told;
 
@@ -45,6 +50,9 @@ pub enum CtlError {
     /// The broker did not do it. What it came from is part of the sentence, because this is the last one that is read.
     #[error("{0}")]
     Call(String),
+    /// What was typed is not carried out.
+    #[error("{0}")]
+    Usage(String),
     /// The file with the formation cannot be read.
     #[error("cannot read the formation from {file}: {reason}")]
     Formation {
@@ -117,6 +125,12 @@ async fn carry_out(arguments: &Arguments) -> Result<Answer, CtlError> {
         Command::Cluster => print::cluster(&client()?.cluster().await?).into(),
         Command::Topics => print::topics(&client()?.topics().await?.topics).into(),
         Command::Users => print::users(&client()?.users().await?).into(),
+        Command::Queue { name, vhost } => {
+            let lookup = QueueLookup { virtual_host: vhost.clone(), name: name.clone() };
+            print::queue(client()?.queue(&lookup).await?).into()
+        }
+        Command::Vhost(command) => virtual_hosts::run(&client()?, command.clone()).await?.into(),
+        Command::Policy(command) => policies::run(&client()?, command.clone()).await?.into(),
         Command::SafeToStop => {
             let safety = client()?.safe_to_stop().await?;
             Answer { text: print::safety(&safety), exit_code: u8::from(!safety.safe) }
@@ -137,7 +151,7 @@ async fn carry_out(arguments: &Arguments) -> Result<Answer, CtlError> {
             _ => backup::run(arguments).await?,
         },
         Command::Restore(arguments) => restore::run(arguments).await?,
-        Command::Import(arguments) => import::run(arguments).await?,
+        Command::Import(arguments) => import::run(arguments, arguments.with_admin.then(client).transpose()?).await?,
     })
 }
 

@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeMap, time::SystemTime};
 
-use ferrymq_admin_api::{CertificatePurpose, CertificateView, ClusterStatus, NodeStatus, Safety, TopicView, UserView};
+use ferrymq_admin_api::{
+    CertificatePurpose, CertificateView, ClusterStatus, NodeStatus, QueueView, Safety, TopicView, UserView,
+};
 
-use crate::table::Table;
+use crate::table::{Table, optional, plain};
 
 pub(super) fn node(node: &NodeStatus) -> String {
     let mut table = Table::new(["ORDINAL", "PHASE", "NODE", "UUID", "CLUSTER", "VERSION", "MESSAGE"]);
@@ -145,14 +147,45 @@ pub(super) fn users(users: &[UserView]) -> String {
             ]);
         }
     }
-    table.to_string()
+    format!("{table}{}", restrictions(users))
+}
+
+/// Returns the topic permissions and the limits of those users that have any.
+fn restrictions(users: &[UserView]) -> String {
+    let mut topics = Table::new(["USER", "VHOST", "EXCHANGE", "WRITE KEYS", "READ KEYS"]);
+    let mut limits = Table::new(["USER", "MAX CONNECTIONS", "MAX CHANNELS"]);
+    for UserView { name, declared } in users {
+        let Some(all) = declared.as_ref().map(|declared| &declared.restrictions) else { continue };
+        for it in &all.topic_permissions {
+            topics.row([name, &it.virtual_host, &it.exchange, &it.write, &it.read].map(String::clone));
+        }
+        if all.max_connections.or(all.max_channels).is_some() {
+            limits.row([name.clone(), optional(all.max_connections), optional(all.max_channels)]);
+        }
+    }
+    topics.appendix() + &limits.appendix()
+}
+
+pub(super) fn queue(queue: QueueView) -> String {
+    let effective = *queue.effective.unwrap_or_default();
+    let mut table = Table::new(["QUEUE", "MESSAGES", "CONSUMERS", "POLICY", "OPERATOR POLICY"]);
+    // Only a leader counts them.
+    let [messages, consumers] = [queue.messages, queue.consumers.into()].map(|it| optional(queue.leader.and(Some(it))));
+    table.row([queue.name, messages, consumers, optional(effective.policy), optional(effective.operator_policy)]);
+    let mut attributes = Table::new(["ATTRIBUTE", "VALUE"]);
+    for (name, value) in effective.attributes.entries() {
+        attributes.row([name.to_owned(), if value.is_empty() { "''".to_owned() } else { value }]);
+    }
+    let missing = effective.attributes.dead_letter_exchange.filter(|_| effective.dead_letter_exchange_missing);
+    let warning = missing.map(|name| format!("\nits dead-letter exchange '{}' does not exist\n", plain(&name)));
+    format!("{table}{}{}", attributes.appendix(), optional(warning))
 }
 
 pub(super) fn safety(safety: &Safety) -> String {
     if safety.safe { "yes\n".to_owned() } else { format!("no: {}\n", safety.reason) }
 }
 
-fn yes_or_no(yes: bool) -> String {
+pub(super) fn yes_or_no(yes: bool) -> String {
     if yes { "yes" } else { "no" }.to_owned()
 }
 

@@ -222,6 +222,26 @@ async fn a_configuration_file_that_is_not_there_is_said_with_what_to_do() {
     assert!(told.starts_with("cannot read /nowhere/broker.json: ") && told.contains("--admin"), "{told}");
 }
 
+#[tokio::test]
+async fn policies_are_listed_and_nothing_is_changed_by_half_a_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let body = r#"[{"host":{"name":"shop"},"managed":false,"queues":3,
+        "policies":[{"managed":true,"policy":{"name":"cap","pattern":"^q","attributes":{"messageTtl":90000}}}]}]"#;
+    let config = broker_of_many(folder.path(), "200 OK", &[body, body]).await;
+    let ctl = async |line: &str| run(&typed(&format!("{line} --config {config}"))).await;
+    let listed = ctl("policy list").await.unwrap().text;
+    let row: Vec<_> = listed.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!(row, ["shop", "cap", "no", "^q", "all", "0", "yes", "messageTtl=1m30s"]);
+    for (line, why) in [
+        ("vhost delete shop", "has 3 queues; add --yes"),
+        (r#"policy set cap ^q {"max-length":1,"overflw":"reject-publish"}"#, "'overflw' is not supported"),
+        ("policy set cap ^q max-length=1", "no JSON object"),
+    ] {
+        let refused = ctl(line).await.unwrap_err().to_string();
+        assert!(refused.contains(why), "{refused}");
+    }
+}
+
 /// A journal of one small record, open.
 fn journal(directory: &Path) -> Written {
     let journal = Written::open(Arc::new(SystemDisk), directory, Options::default(), &mut |_| Ok(())).unwrap();

@@ -123,8 +123,10 @@ pub(super) fn of_topic(
     outcome: Option<&Result<TopicView, AdminError>>,
     unreachable: Option<&str>,
 ) -> Condition {
+    let missing = outcome.and_then(|outcome| missing_dead_letter_exchange(outcome.as_ref().ok()?));
     let (holds, reason, message) = match outcome {
         Some(Ok(view)) if !view.in_sync => (false, Reason::Drifted, view.drift.clone()),
+        Some(Ok(_)) if missing.is_some() => (false, Reason::DeadLetterExchangeNotFound, missing.unwrap_or_default()),
         Some(Ok(view)) if !view.replicated => {
             (false, Reason::UnderReplicated, "some mirrors of its queues are missing or catch up".to_owned())
         }
@@ -151,6 +153,16 @@ pub(super) fn of_topic(
     Condition { resource: topic_resource(resource), kind: ConditionType::Ready, holds, reason, message }
 }
 
+/// Returns a sentence where the topic itself names a dead-letter exchange that does not exist.
+fn missing_dead_letter_exchange(view: &TopicView) -> Option<String> {
+    view.declaration.queues.iter().find_map(|declared| {
+        let (name, exchange) = (&declared.name, declared.attributes.as_ref()?.dead_letter_exchange.as_ref()?);
+        let effective = view.queues.iter().find(|queue| queue.name == *name)?.effective.as_ref()?;
+        let sentence = || format!("dead-letter exchange '{exchange}' of queue {name} does not exist; declare it");
+        effective.dead_letter_exchange_missing.then(sentence)
+    })
+}
+
 /// The condition of a topic that is gone from the file, and could not be taken away yet.
 pub(super) fn of_going_topic(resource: &str, refused: &AdminError) -> Condition {
     Condition {
@@ -166,7 +178,7 @@ fn topic_resource(resource: &str) -> String {
     format!("topic/{}", resource.strip_prefix("default/").unwrap_or(resource))
 }
 
-fn reason(refused: Refused) -> Reason {
+pub(super) fn reason(refused: Refused) -> Reason {
     match refused {
         Refused::Owned => Reason::TopicConflict,
         Refused::Incompatible => Reason::Incompatible,

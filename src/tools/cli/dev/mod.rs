@@ -23,6 +23,7 @@
 //! | `formation.rs` | the cluster is formed once, and that is recorded before |
 //! | `topics.rs` | topics as they are declared, and taken away |
 //! | `users.rs` | users, and their passwords |
+//! | `virtual_hosts.rs` | virtual hosts and policies |
 //! | `reconciler.rs` | a step closer to what the file asks for, again and again |
 //! | `conditions.rs`, `report.rs` | what is so, and how it is printed |
 //!
@@ -43,6 +44,7 @@ mod report;
 mod run;
 mod topics;
 mod users;
+mod virtual_hosts;
 mod watch;
 
 #[cfg(test)]

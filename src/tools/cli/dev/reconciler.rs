@@ -9,15 +9,17 @@ use std::{
 use ferrymq_admin_api::{
     AdminError, CallError, Client, ClusterStatus, NodeStatus, Phase, Reason, TopicDeclaration, TopicView,
 };
-use ferrymq_api::{CheckedTopic, CheckedUser};
+use ferrymq_api::CheckedTopic;
 use tokio::task::JoinSet;
 
 use super::{
     conditions::{self, Condition},
+    desired::Desired,
     formation::{self, Record, Step},
     place::{DataDirectory, PlaceError},
     topics::{self, Declared},
     users::Users,
+    virtual_hosts::VirtualHosts,
 };
 use crate::told::told;
 
@@ -25,7 +27,7 @@ use crate::told::told;
 const FORM_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What was refused is tried again after this long.
-const TRY_AGAIN: Duration = Duration::from_secs(2);
+pub(super) const TRY_AGAIN: Duration = Duration::from_secs(2);
 
 /// Plays the operator's part for one cluster.
 pub(super) struct Reconciler {
@@ -38,6 +40,7 @@ pub(super) struct Reconciler {
     declared: Vec<Declared>,
     wanted: Vec<CheckedTopic>,
     users: Users,
+    hosts: VirtualHosts,
     /// What came of the topics that are wanted, by resource.
     outcomes: BTreeMap<String, Attempt>,
     /// Why topics that are to go are still there, by resource and name.
@@ -75,6 +78,7 @@ impl Reconciler {
             record: place.read(Record::FILE)?,
             declared: place.read(topics::FILE)?.unwrap_or_default(),
             users: Users::new(&place)?,
+            hosts: VirtualHosts::default(),
             cluster,
             place,
             clients,
@@ -95,13 +99,18 @@ impl Reconciler {
         self.users.declared()
     }
 
-    /// From now on these topics and users are wanted, and those that were wanted before are not.
+    /// From now on these virtual hosts, topics and users are wanted, and those that were wanted before are not.
     ///
     /// # Errors
     ///
     /// [`PlaceError`] where that cannot be recorded; then nothing has changed.
-    pub(super) fn want(&mut self, wanted: Vec<CheckedTopic>, users: Vec<CheckedUser>) -> Result<(), PlaceError> {
-        self.users.want(&self.place, users)?;
+    pub(super) fn want(&mut self, desired: &Desired) -> Result<(), PlaceError> {
+        // A file in which they are invalid is refused as it is read.
+        if let Ok(set) = &desired.cluster.virtual_hosts {
+            self.hosts.want(&self.place, set)?;
+        }
+        self.users.want(&self.place, desired.users.clone())?;
+        let wanted = desired.topics.clone();
         let declared = topics::recorded(&self.declared, &wanted);
         if declared != self.declared {
             self.place.write(topics::FILE, &declared)?;
@@ -128,6 +137,7 @@ impl Reconciler {
             .map(|(_, client)| client.clone());
         let (mut status, mut unreachable) = (None, None);
         if let (Step::Formed, Some(client)) = (&step, serving) {
+            self.hosts.pass(&client).await;
             match self.users.pass(&self.place, &client).await? {
                 Ok(()) => match self.topics(&client).await? {
                     Ok(seen) => status = Some(seen),
@@ -144,6 +154,7 @@ impl Reconciler {
             refused: refused.as_deref(),
         };
         let mut conditions = cluster.conditions();
+        conditions.extend(self.hosts.condition(&self.cluster));
         for topic in &self.wanted {
             let resource = topic.full_name();
             // What came of it once says nothing any more where the cluster does not answer.

@@ -149,7 +149,7 @@ pub async fn run<L: Launch>(
     };
     let mut reconciler = Reconciler::new(cluster.name.clone(), place, clients, mirrors)?;
     // There is no last good state yet: a reconciler that wants nothing takes away all that is recorded.
-    reconciler.want(desired.topics.clone(), desired.users.clone())?;
+    reconciler.want(&desired)?;
 
     let mut stop = pin!(stop);
     let started = tokio::select! {
@@ -240,7 +240,7 @@ impl Supervision {
                 let notes = desired::not_done(&started_as, self.brokers, self.mirrors, &desired.cluster);
                 let other = desired.cluster.name != started_as.name;
                 // Topics and users of another cluster are none of this one's, and this one's are not gone.
-                match if other { Ok(()) } else { self.reconciler.want(desired.topics.clone(), desired.users.clone()) } {
+                match if other { Ok(()) } else { self.reconciler.want(&desired) } {
                     Ok(()) => {
                         self.notes = notes.into_iter().chain(desired.passed_over.iter().cloned()).collect();
                         self.running = desired;

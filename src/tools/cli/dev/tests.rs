@@ -15,7 +15,7 @@ use ferrymq_admin_api::{
     AdminError, AdminPort, BackupRemoval, BackupRequest, BackupView, CatalogueView, ClusterStatus, Configuration,
     Draining, Formation, NewUser, NodeRemoval, NodeStatus, Phase, Reason, RecoveryRequest, RecoveryView, Safety,
     ShardLoss, ShardRemoval, TopicDeclaration, TopicList, TopicRemoval, TopicView, TopicsAfter, UserDeclaration,
-    UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHostPort, ZoneOfNode,
+    UserList, UserRemoval, UserTaken, UserView, UsersAfter, VirtualHostSet, ZoneOfNode,
 };
 use ferrymq_management::{Token, serve};
 use tempfile::TempDir;
@@ -27,6 +27,8 @@ use tokio::{
 };
 
 use super::{Arguments, DevError, Launch, LaunchedBroker, run};
+
+mod virtual_hosts;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -54,6 +56,8 @@ struct Known {
     topics: Vec<TopicDeclaration>,
     removed: Vec<TopicRemoval>,
     users: Vec<UserDeclaration>,
+    /// Each set that was put, and how many topics there were then.
+    hosts: Vec<(VirtualHostSet, usize)>,
     refuse_topics: Option<AdminError>,
     /// The broker that does not start.
     broken: Option<u32>,
@@ -118,8 +122,6 @@ struct FakeNode {
     cluster: FakeCluster,
     record: PathBuf,
 }
-
-impl VirtualHostPort for FakeNode {}
 
 impl AdminPort for FakeNode {
     fn node(&self) -> NodeStatus {

@@ -1,10 +1,12 @@
 //! Topics with their queues and partitions as a table. Pure.
 
+use std::collections::BTreeMap;
+
 use ferrymq_api::{ConditionType, Topic};
 use kube::ResourceExt;
 use serde::Serialize;
 
-use crate::table::Table;
+use crate::table::{Table, optional, pairs};
 
 /// A queue or a partition of a topic, or a topic that has none. Also what `-o json` prints: fields are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -22,6 +24,10 @@ pub(crate) struct Row {
     pub(crate) consumers: Option<i32>,
     /// The number of the broker that leads it.
     pub(crate) leader: Option<i64>,
+    /// Those that are in force.
+    pub(crate) attributes: BTreeMap<String, String>,
+    pub(crate) policy: Option<String>,
+    pub(crate) operator_policy: Option<String>,
 }
 
 impl Row {
@@ -50,6 +56,9 @@ impl Row {
             messages: status.messages.filter(|_| is_current),
             consumers: status.consumers.filter(|_| is_current),
             leader: None,
+            attributes: BTreeMap::new(),
+            policy: None,
+            operator_policy: None,
         };
         if status.queues.is_empty() && status.partitions.is_empty() {
             return vec![whole];
@@ -62,6 +71,9 @@ impl Row {
                 messages: leader.map(|_| queue.messages),
                 consumers: leader.map(|_| queue.consumers),
                 leader,
+                attributes: queue.attributes,
+                policy: queue.policy,
+                operator_policy: queue.operator_policy,
                 ..whole.clone()
             }
         };
@@ -74,20 +86,29 @@ pub(crate) fn draw(rows: &[Row]) -> String {
         return "there are no topics\n".to_owned();
     }
     let mut table = Table::new(["CLUSTER", "TOPIC", "READY", "QUEUE", "MESSAGES", "CONSUMERS", "LEADER", "MESSAGE"]);
-    let number = |number: Option<i64>| number.map(|number| number.to_string()).unwrap_or_default();
     for row in rows {
         table.row([
             row.cluster.clone(),
             row.topic.clone(),
             if row.ready { "yes" } else { "no" }.to_owned(),
             row.queue.clone().unwrap_or_default(),
-            number(row.messages),
-            number(row.consumers.map(i64::from)),
-            number(row.leader),
+            optional(row.messages),
+            optional(row.consumers),
+            optional(row.leader),
             row.message.clone(),
         ]);
     }
-    table.to_string()
+    format!("{table}{}", attributes(rows).appendix())
+}
+
+fn attributes(rows: &[Row]) -> Table {
+    let mut table = Table::new(["TOPIC", "QUEUE", "POLICY", "OPERATOR POLICY", "ATTRIBUTES"]);
+    for row in rows.iter().filter(|row| !row.attributes.is_empty()) {
+        let [queue, policy, operator_policy] =
+            [&row.queue, &row.policy, &row.operator_policy].map(|it| optional(it.as_ref()));
+        table.row([row.topic.clone(), queue, policy, operator_policy, pairs(&row.attributes)]);
+    }
+    table
 }
 
 #[cfg(test)]
@@ -145,6 +166,15 @@ orders   lost           no     -         -         -          -       ClusterNot
             let rows = Row::all(&[topic("visits", json!({"conditions": [condition], "queues": [queue]}))]);
             assert_eq!((rows[0].messages, rows[0].consumers, rows[0].leader), (None, None, None), "{kind}={status}");
         }
+    }
+
+    #[test]
+    fn attributes_that_are_in_force_follow_in_a_table_of_their_own() {
+        let queue = json!({"name": "audit", "messages": 0, "consumers": 0, "policy": "cap",
+            "attributes": {"maxLength": "5", "messageTtl": "1m"}});
+        let drawn = draw(&Row::all(&[topic("visits", json!({"queues": [queue]}))]));
+        let last: Vec<_> = drawn.lines().last().unwrap().split_whitespace().collect();
+        assert_eq!(last, ["visits", "audit", "cap", "-", "maxLength=5", "messageTtl=1m"]);
     }
 
     #[test]

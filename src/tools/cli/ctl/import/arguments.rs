@@ -37,7 +37,13 @@ pub struct ImportArguments {
     #[arg(long, value_name = "FILE", env = "FERRYMQ_IMPORT_TO_PASSWORD_FILE")]
     pub to_password_file: Option<PathBuf>,
 
-    /// Only this queue, what it is bound to, and its messages; can be given more than once.
+    /// Uses FerryMQ's admin API too, by --config, or by --admin and --token-file.
+    ///
+    /// It creates the virtual host, sets its limits and policies, and sees what Topics and policies would have a queue drop.
+    #[arg(long)]
+    pub with_admin: bool,
+
+    /// Only this queue, what it is bound to, where its dead letters go, and its messages; can be given more than once.
     ///
     /// The messages of a queue with a TTL and dead letters are moved only where it is named so.
     #[arg(long = "queue", value_name = "NAME")]

@@ -30,7 +30,7 @@ pub(super) async fn declare(to: &Link, plan: &Plan) -> Result<(), ImportError> {
         }
         other => other,
     };
-    for NewExchange { name, kind, durable, auto_delete, internal } in &plan.exchanges {
+    for NewExchange { name, kind, durable, auto_delete, internal, arguments } in &plan.exchanges {
         let options = ExchangeDeclareOptions {
             durable: *durable,
             auto_delete: *auto_delete,
@@ -38,7 +38,7 @@ pub(super) async fn declare(to: &Link, plan: &Plan) -> Result<(), ImportError> {
             ..Default::default()
         };
         let kind = ExchangeKind::Custom(kind.clone());
-        let declared = channel.exchange_declare(name.as_str().into(), kind, options, FieldTable::default()).await;
+        let declared = channel.exchange_declare(name.as_str().into(), kind, options, table(arguments)).await;
         declared.map_err(|error| refused(format!("exchange '{name}'"), error))?;
     }
     for NewQueue { name, durable, arguments, .. } in &plan.queues {
@@ -46,25 +46,36 @@ pub(super) async fn declare(to: &Link, plan: &Plan) -> Result<(), ImportError> {
         let declared = channel.queue_declare(name.as_str().into(), options, table(arguments)).await;
         declared.map_err(|error| refused(format!("queue '{name}'"), error))?;
     }
-    for NewBinding { exchange, queue, routing_key } in &plan.bindings {
-        let (source, key) = (exchange.as_str().into(), routing_key.as_str().into());
-        let bound =
-            channel.queue_bind(queue.as_str().into(), source, key, Default::default(), FieldTable::default()).await;
-        bound.map_err(|error| refused(format!("to bind queue '{queue}' to exchange '{exchange}'"), error))?;
+    for NewBinding { exchange, destination, to_exchange, routing_key, arguments } in &plan.bindings {
+        let (name, source, key) = (destination.as_str().into(), exchange.as_str().into(), routing_key.as_str().into());
+        let bound = match to_exchange {
+            true => channel.exchange_bind(name, source, key, Default::default(), table(arguments)).await,
+            false => channel.queue_bind(name, source, key, Default::default(), table(arguments)).await,
+        };
+        bound.map_err(|error| refused(format!("to bind '{destination}' to exchange '{exchange}'"), error))?;
     }
     Ok(())
 }
 
-/// Texts and whole numbers; the plan has no others.
 fn table(arguments: &Map<String, Value>) -> FieldTable {
     let mut table = FieldTable::default();
     for (name, value) in arguments {
-        let value = match (value.as_str(), value.as_i64()) {
-            (Some(text), _) => AMQPValue::LongString(text.into()),
-            (None, Some(number)) => AMQPValue::LongLongInt(number),
-            (None, None) => continue,
-        };
-        table.insert(name.as_str().into(), value);
+        table.insert(name.as_str().into(), field(value));
     }
     table
+}
+
+/// The parser of JSON bounds the depth.
+fn field(value: &Value) -> AMQPValue {
+    match value {
+        Value::Null => AMQPValue::Void,
+        Value::Bool(value) => AMQPValue::Boolean(*value),
+        Value::Number(number) => match number.as_i64() {
+            Some(whole) => AMQPValue::LongLongInt(whole),
+            None => AMQPValue::Double(number.as_f64().unwrap_or_default()),
+        },
+        Value::String(text) => AMQPValue::LongString(text.as_str().into()),
+        Value::Array(values) => AMQPValue::FieldArray(values.iter().map(field).collect::<Vec<_>>().into()),
+        Value::Object(fields) => AMQPValue::FieldTable(table(fields)),
+    }
 }

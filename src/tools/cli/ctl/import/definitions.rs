@@ -1,10 +1,11 @@
 //! What RabbitMQ says is declared, as far as it matters here.
 
+use ferrymq_server::Pattern;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// The delivery limit of a quorum queue that was given none, since RabbitMQ 4.
-const USUAL_DELIVERY_LIMIT: u64 = 20;
+pub(super) const USUAL_DELIVERY_LIMIT: u64 = 20;
 
 /// All of a virtual host.
 #[derive(Debug, Default)]
@@ -22,6 +23,53 @@ pub(super) struct Definitions {
     pub(super) permissions: Option<Vec<Permission>>,
     /// Likewise, or where the API does not tell of them.
     pub(super) topic_permissions: Option<Vec<TopicPermission>>,
+    /// Likewise.
+    pub(super) user_limits: Option<Vec<Limits>>,
+    /// Likewise.
+    pub(super) host_limits: Option<Vec<Limits>>,
+    pub(super) default_queue_type: Option<String>,
+}
+
+impl Definitions {
+    /// Works out what policies give those queues for which RabbitMQ does not say it, as when its statistics are off.
+    pub(super) fn apply_policies(&mut self) {
+        let kinds = [&self.policies, &self.operator_policies].map(|policies| {
+            let compiled = policies.iter().flatten().filter_map(|it| Some((it, Pattern::new(&it.pattern).ok()?)));
+            compiled.collect::<Vec<_>>()
+        });
+        for queue in &mut self.queues {
+            if queue.effective_policy_definition.as_object().is_some_and(|given| !given.is_empty()) {
+                continue;
+            }
+            let mut given = Map::new();
+            for policies in &kinds {
+                let matching = policies.iter().filter(|(policy, pattern)| {
+                    policy.is_for(queue) && (policy.pattern.is_empty() || pattern.matches(&queue.name))
+                });
+                let Some((policy, _)) = matching.rev().max_by_key(|(policy, _)| policy.priority) else { continue };
+                for (key, value) in &policy.definition {
+                    let lower = given.get(key).into_iter().chain([value]).filter_map(Value::as_u64).min();
+                    given.insert(key.clone(), lower.map_or_else(|| value.clone(), Value::from));
+                }
+            }
+            queue.effective_policy_definition = given.into();
+        }
+    }
+}
+
+/// The limits of a user or a virtual host.
+#[derive(Debug, Clone, Deserialize)]
+pub(super) struct Limits {
+    #[serde(default)]
+    pub(super) user: String,
+    value: Value,
+}
+
+impl Limits {
+    /// Returns one of them. A negative number is no limit.
+    pub(super) fn get(&self, key: &str) -> Option<u32> {
+        u32::try_from(self.value.get(key)?.as_u64()?).ok()
+    }
 }
 
 /// An exchange.
@@ -70,17 +118,21 @@ impl Queue {
     /// Whether its messages expire and are dead-lettered then, by its arguments or by policies. The exchange for that can be
     /// the default one, whose name is empty.
     pub(super) fn passes_on_what_expires(&self) -> bool {
-        self.is_given("message-ttl") && self.is_given("dead-letter-exchange")
+        self.limit("message-ttl").is_some() && self.text("dead-letter-exchange").is_some()
     }
 
-    /// Whether RabbitMQ deletes it, with its messages, once nobody has used it for a while.
-    pub(super) fn expires(&self) -> bool {
-        self.is_given("expires")
+    /// Returns the lower of the argument and what policies give for a key.
+    pub(super) fn limit(&self, key: &str) -> Option<u64> {
+        self.given(key).into_iter().flatten().filter_map(Value::as_u64).min()
     }
 
-    /// Whether a policy gives it this key, or it has the argument of that name.
-    fn is_given(&self, key: &str) -> bool {
-        self.arguments.contains_key(&format!("x-{key}")) || self.effective_policy_definition.get(key).is_some()
+    /// Returns the argument for a key, or else what policies give.
+    pub(super) fn text(&self, key: &str) -> Option<&str> {
+        self.given(key).into_iter().flatten().find_map(Value::as_str)
+    }
+
+    fn given(&self, key: &str) -> [Option<&Value>; 2] {
+        [self.arguments.get(&format!("x-{key}")), self.effective_policy_definition.get(key)]
     }
 
     /// The lowest delivery limit that is told, or the usual one where nothing is: its statistics do not always have one.
@@ -105,6 +157,8 @@ pub(super) struct Binding {
     pub(super) destination: String,
     pub(super) destination_type: String,
     pub(super) routing_key: String,
+    #[serde(default)]
+    pub(super) arguments: Map<String, Value>,
 }
 
 /// A policy.
@@ -113,6 +167,26 @@ pub(super) struct Policy {
     pub(super) name: String,
     pub(super) pattern: String,
     pub(super) definition: Map<String, Value>,
+    #[serde(rename = "apply-to", default = "all")]
+    pub(super) apply_to: String,
+    #[serde(default)]
+    pub(super) priority: i64,
+}
+
+impl Policy {
+    fn is_for(&self, queue: &Queue) -> bool {
+        let needs_quorum =
+            ["delivery-limit", "dead-letter-strategy"].iter().any(|key| self.definition.contains_key(*key));
+        match (self.apply_to.as_str(), queue.kind.as_str()) {
+            ("all" | "queues" | "quorum_queues", "quorum") => true,
+            ("all" | "queues" | "classic_queues", "classic") => !needs_quorum,
+            _ => false,
+        }
+    }
+}
+
+fn all() -> String {
+    "all".to_owned()
 }
 
 /// A user.

@@ -106,6 +106,17 @@ pub enum ImportError {
         /// What a broker would say.
         reason: String,
     },
+    /// The rules of a queue in FerryMQ would remove messages.
+    #[error(
+        "the remaining messages of queue '{queue}' stay in RabbitMQ, as FerryMQ could drop some: {reason}; then run the \
+         command again"
+    )]
+    WouldDrop {
+        /// The queue.
+        queue: String,
+        /// Which rule, and what to do.
+        reason: &'static str,
+    },
     /// It is not known how far this was.
     #[error("{path} {reason}")]
     State {

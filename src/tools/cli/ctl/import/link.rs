@@ -16,7 +16,7 @@ use super::{
 
 /// An exclusive queue that an import has on both sides: two imports would take each other's messages. It goes with the
 /// connection, so that whoever gets it knows that the one before is gone.
-const LOCK: &str = "ferrymq-import";
+pub(super) const LOCK: &str = "ferrymq-import";
 /// Between two looks at what is waited for.
 const LOOK: Duration = Duration::from_millis(50);
 /// A number of messages is taken for settled when it was the same for so long.
@@ -50,6 +50,13 @@ impl Link {
     ///
     /// Where nobody is there, it lets us not in, or another import has the lock for longer than `patience`.
     pub(super) async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ImportError> {
+        let link = Self::connect(endpoint, patience).await?;
+        link.lock().await?;
+        Ok(link)
+    }
+
+    /// Opens a connection without the lock.
+    pub(super) async fn connect(endpoint: &Endpoint, patience: Duration) -> Result<Self, ImportError> {
         let properties = ConnectionProperties::default().with_connection_name("ferrymq ctl import".into());
         let opened = tokio::time::timeout(CONNECT, Connection::connect_uri(endpoint.uri.clone(), properties)).await;
         let connection = match opened {
@@ -60,9 +67,7 @@ impl Link {
                 return Err(ImportError::Lost { side: endpoint.side, reason });
             }
         };
-        let link = Self { side: endpoint.side, patience, connection };
-        link.lock().await?;
-        Ok(link)
+        Ok(Self { side: endpoint.side, patience, connection })
     }
 
     async fn lock(&self) -> Result<(), ImportError> {

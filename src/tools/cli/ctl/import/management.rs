@@ -110,7 +110,7 @@ impl Management {
     /// for another user.
     pub(super) async fn definitions(&self, virtual_host: &str) -> Result<Definitions, ImportError> {
         let name = escaped(virtual_host);
-        Ok(Definitions {
+        let mut definitions = Definitions {
             // Not in pages: nothing would show one that slips to a page that was read, as its binding does of a queue.
             exchanges: self.get::<Vec<Exchange>>(&format!("/api/exchanges/{name}?disable_stats=true")).await?,
             queues: self.list::<Queue>(&format!("/api/queues/{name}")).await?,
@@ -120,7 +120,18 @@ impl Management {
             users: self.seen::<User>("/api/users").await?,
             permissions: self.seen::<Permission>(&format!("/api/vhosts/{name}/permissions")).await?,
             topic_permissions: self.newer::<TopicPermission>(&format!("/api/vhosts/{name}/topic-permissions")).await?,
-        })
+            user_limits: self.newer("/api/user-limits").await?,
+            host_limits: self.newer(&format!("/api/vhost-limits/{name}")).await?,
+            default_queue_type: self.default_queue_type(virtual_host).await?,
+        };
+        definitions.apply_policies();
+        Ok(definitions)
+    }
+
+    async fn default_queue_type(&self, virtual_host: &str) -> Result<Option<String>, ImportError> {
+        let hosts = self.seen::<Value>("/api/vhosts?disable_stats=true").await?.unwrap_or_default();
+        let host = hosts.iter().find(|host| host["name"] == virtual_host);
+        Ok(host.and_then(|host| host["default_queue_type"].as_str()).map(str::to_owned))
     }
 
     /// The queues of a virtual host, with no more than what tells whether their messages are moved. Not in pages: for each

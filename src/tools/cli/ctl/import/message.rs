@@ -14,13 +14,13 @@ use super::digest::Digest;
 const ADDED: [&str; 2] = [DELIVERIES, "x-acquired-count"];
 /// How often it was handed out and came back.
 const DELIVERIES: &str = "x-delivery-count";
-/// Where else a message was to go when it was published. It has gone there; FerryMQ refuses them.
+/// Where else a message was to go when it was published. It has gone there; FerryMQ would send it there again.
 const COPIES: [&str; 2] = ["CC", "BCC"];
 
 /// How many messages were moved without something that FerryMQ does not take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Without {
-    /// `expiration`: nothing expires in FerryMQ.
+    /// `expiration`: their dead letters would be lost in FerryMQ.
     pub(super) expiration: u64,
     /// `user-id`, of another user than the one who imports.
     pub(super) user: u64,
@@ -63,14 +63,20 @@ pub(super) fn deliveries_of(delivery: &Delivery) -> u64 {
 
 impl Message {
     /// What was delivered, as `user` may publish it to FerryMQ. Of what FerryMQ gives back nothing is left out.
-    pub(super) fn new(delivery: Delivery, user: &str) -> Self {
-        let (mut properties, without) = taken(&delivery.properties, user);
+    pub(super) fn new(delivery: Delivery, user: &str, keeps_expiration: bool) -> Self {
+        let (mut properties, mut without) = taken(&delivery.properties, user);
         // Writing what has no length of its own into memory cannot fail.
         let written = postcard::to_stdvec(&properties).unwrap_or_default();
         let digest = Digest::of(&[delivery.routing_key.as_str().as_bytes(), &written, &delivery.data]);
         // An empty table is kept, but is no part of the digest: once RabbitMQ has added to it, it cannot be told from none.
         if delivery.properties.headers().as_ref().is_some_and(|headers| headers.inner().is_empty()) {
             properties = properties.with_headers(FieldTable::default());
+        }
+        // Nor is this: whether it is kept can change between two runs.
+        match delivery.properties.expiration() {
+            Some(expiration) if keeps_expiration => properties = properties.with_expiration(expiration.clone()),
+            Some(_) => without.expiration = 1,
+            None => {}
         }
         Self {
             deliveries: deliveries_of(&delivery),
@@ -117,7 +123,7 @@ fn whole(value: &AMQPValue) -> u64 {
     u64::try_from(number).unwrap_or(0)
 }
 
-/// The properties that FerryMQ takes, without a table of headers of which nothing is left.
+/// The properties that FerryMQ takes, without `expiration` and without a table of headers of which nothing is left.
 fn taken(given: &BasicProperties, user: &str) -> (BasicProperties, Without) {
     let mut without = Without::default();
     let mut taken = BasicProperties::default();
@@ -137,9 +143,6 @@ fn taken(given: &BasicProperties, user: &str) -> (BasicProperties, Without) {
     );
     if let Some(headers) = headers.filter(|headers| !headers.inner().is_empty()) {
         taken = taken.with_headers(headers);
-    }
-    if given.expiration().is_some() {
-        without.expiration = 1;
     }
     match given.user_id() {
         Some(own) if own.as_str() == user => taken = taken.with_user_id(own.clone()),
@@ -168,7 +171,7 @@ mod tests {
     fn message(properties: BasicProperties) -> Message {
         let mut delivery = Delivery::mock(1, "".into(), "key".into(), false, b"body".to_vec());
         delivery.properties = properties;
-        Message::new(delivery, "mover")
+        Message::new(delivery, "mover", true)
     }
 
     fn headers(names: &[&str]) -> FieldTable {
@@ -187,6 +190,7 @@ mod tests {
             .with_headers(headers(&["n", "x-death"]))
             .with_delivery_mode(2)
             .with_priority(3)
+            .with_expiration("1000".into())
             .with_correlation_id("c".into())
             .with_reply_to("d".into())
             .with_message_id("e".into())
@@ -200,12 +204,15 @@ mod tests {
     }
 
     #[test]
-    fn what_ferrymq_refuses_is_left_out_and_counted() {
+    fn what_is_not_carried_over_is_left_out_and_counted() {
         let given = BasicProperties::default()
             .with_expiration("1000".into())
             .with_user_id("billing".into())
             .with_headers(headers(&["CC", "BCC", "n"]));
-        let message = message(given);
+        let mut delivery = Delivery::mock(1, "".into(), "key".into(), false, b"body".to_vec());
+        delivery.properties = given.clone();
+        let (kept, message) = (message(given), Message::new(delivery, "mover", false));
+        assert_eq!(kept.digest, message.digest);
         assert_eq!(message.properties, BasicProperties::default().with_headers(headers(&["n"])));
         assert_eq!(message.without, Without { expiration: 1, user: 1, copies: 1 });
     }
@@ -254,7 +261,7 @@ mod tests {
         let counted = |redelivered: bool, names: &[&str]| {
             let mut delivery = Delivery::mock(1, "".into(), "key".into(), redelivered, b"body".to_vec());
             delivery.properties = BasicProperties::default().with_headers(headers(names));
-            Message::new(delivery, "mover").deliveries
+            Message::new(delivery, "mover", true).deliveries
         };
         assert_eq!(counted(true, &[DELIVERIES]), 7);
         assert_eq!(counted(true, &[]), 0);

@@ -15,6 +15,9 @@
 //! | `arguments.rs`, `side.rs` | what is typed; where both sides are |
 //! | `management.rs`, `definitions.rs` | what RabbitMQ says is declared |
 //! | `plan.rs`, `rest.rs`, `declare.rs` | what is to be made of that, and what not; makes it |
+//! | `topology.rs` | what routes to a queue, and where its dead letters go |
+//! | `admin.rs` | sets the virtual host and its policies |
+//! | `rules.rs`, `keepalive.rs` | keep the limits and times of a queue in FerryMQ from removing what is moved |
 //! | `link.rs`, `links.rs` | connections, and the lock that goes with each |
 //! | `totals.rs` | whether RabbitMQ has more than it counts |
 //! | `reader.rs`, `writer.rs`, `window.rs` | reads slices of a queue; publishes them; how large they are |
@@ -26,11 +29,13 @@
 //! Invariants: no message is acknowledged in RabbitMQ before FerryMQ confirmed it, and that is on the disk; memory is
 //! bounded by one slice; no password is printed.
 
+mod admin;
 mod arguments;
 mod declare;
 mod definitions;
 mod digest;
 mod error;
+mod keepalive;
 mod link;
 mod links;
 mod management;
@@ -42,8 +47,10 @@ mod reader;
 mod report;
 mod rest;
 mod resume;
+mod rules;
 mod side;
 mod state;
+mod topology;
 mod totals;
 mod walk;
 mod window;
@@ -54,22 +61,25 @@ use std::{
     time::{Duration, Instant},
 };
 
+use ferrymq_admin_api::Client;
+
 pub use arguments::{Hidden, ImportArguments};
 pub use error::ImportError;
 pub use side::Side;
 
 use self::{
+    admin::AdminApi,
     link::{Count, Link},
     links::Links,
     management::Management,
-    plan::{Left, Plan},
+    plan::{Left, NewQueue, Plan},
     progress::Progress,
     report::Row,
+    rules::Rules,
     side::Endpoint,
     state::{Folder, Move, Reached},
     totals::Totals,
-    walk::{CUT_SHORT, walk},
-    window::Window,
+    walk::{CUT_SHORT, NOT_READ, walk},
 };
 use super::Answer;
 
@@ -82,6 +92,7 @@ struct Errand {
     folder: Folder,
     from: Endpoint,
     to: Endpoint,
+    admin: Option<AdminApi>,
     window: u16,
     patience: Duration,
     verify: bool,
@@ -90,6 +101,12 @@ struct Errand {
 }
 
 impl Errand {
+    /// Returns the rules that a queue has in FerryMQ.
+    async fn rules(&self, queue: &NewQueue) -> Result<Rules, ImportError> {
+        let Some(admin) = &self.admin else { return Ok(Rules::new(queue, None)) };
+        Ok(Rules::new(queue, Some(admin.attributes(&queue.name).await?)))
+    }
+
     /// Who publishes.
     fn user(&self) -> &str {
         self.to.user()
@@ -103,7 +120,7 @@ impl Errand {
 /// # Errors
 ///
 /// [`ImportError`].
-pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportError> {
+pub(super) async fn run(arguments: &ImportArguments, admin: Option<Client>) -> Result<Answer, ImportError> {
     let from = Endpoint::new(Side::RabbitMq, &arguments.from, arguments.from_password_file.as_deref())?;
     let to = Endpoint::new(Side::FerryMq, &arguments.to, arguments.to_password_file.as_deref())?;
     let base = arguments.from_management.clone().unwrap_or_else(|| from.management());
@@ -115,6 +132,15 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         return Err(ImportError::NoQueue { name: name.clone(), virtual_host: from.virtual_host().to_owned() });
     }
     let mut plan = plan::plan(&definitions, &arguments.queues);
+    rest::plan_host(&definitions, to.virtual_host(), admin.is_some(), &mut plan);
+    rest::plan_policies(&definitions, admin.is_some(), &mut plan);
+    if arguments.queues.is_empty() {
+        rest::leave_users(&definitions, to.virtual_host(), &mut plan);
+    }
+    if admin.is_none() {
+        let why = "those that Topics and policies give queues in FerryMQ are not seen, and can drop messages; give --with-admin";
+        plan.leave("limits", "", why);
+    }
     let warning = rest::leave_virtual_host(from.virtual_host(), to.virtual_host(), &mut plan);
     if arguments.dry_run {
         return Ok(report::plan(&plan).into());
@@ -122,6 +148,7 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
     let errand = Errand {
         of: Move::new(from.to_string(), to.to_string(), arguments.copy),
         folder: Folder::open(&arguments.state)?,
+        admin: admin.map(|client| AdminApi { client, host: to.virtual_host().to_owned() }),
         from,
         to,
         window: arguments.window,
@@ -134,8 +161,8 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
         errand.progress.say(&warning);
     }
     let mut links = Links::default();
-    links.open(&errand).await?;
-    declare::declare(links.both()?.1, &plan).await?;
+    let _keepalive = keepalive::start(&errand.to, errand.patience, &plan);
+    define(&errand, &mut links, &mut plan).await?;
     if arguments.definitions_only {
         links.forget().await;
         return Ok(report::plan(&plan).into());
@@ -150,6 +177,19 @@ pub(super) async fn run(arguments: &ImportArguments) -> Result<Answer, ImportErr
     Ok(Answer { text, exit_code: u8::from(!is_well) })
 }
 
+/// Connects, and makes all that was planned. So the ways of dead letters exist before any message is moved.
+async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(), ImportError> {
+    let Some(admin) = &errand.admin else {
+        links.open(errand).await?;
+        return declare::declare(links.both()?.1, plan).await;
+    };
+    admin.create_host().await?;
+    links.open(errand).await?;
+    admin.put_policies(plan).await?;
+    declare::declare(links.both()?.1, plan).await?;
+    admin.put_settings(plan).await
+}
+
 /// Gives the queues that were read to their ends, and what is to be said of the others. Where the plan is of the
 /// whole virtual host, notes in it the queues that were not moved and have messages.
 async fn messages(
@@ -161,8 +201,10 @@ async fn messages(
 ) -> Result<(Vec<Row>, Vec<Left>), ImportError> {
     let (mut done, mut unread) = (Vec::new(), Vec::new());
     for queue in plan.queues.iter().filter(|queue| queue.has_messages) {
-        let reached = match mover::run(errand, links, totals, queue).await {
-            Err(error @ (ImportError::Unreadable { .. } | ImportError::Unfit { .. })) => {
+        let mut reached = match mover::run(errand, links, totals, queue).await {
+            Err(
+                error @ (ImportError::Unreadable { .. } | ImportError::Unfit { .. } | ImportError::WouldDrop { .. }),
+            ) => {
                 // At once as well: no report is printed where another queue fails.
                 let why = error.to_string();
                 errand.progress.say(&why);
@@ -176,7 +218,7 @@ async fn messages(
         };
         let (_, to) = links.both()?;
         let now = all_there(to, &reached.queue, reached.there_before + reached.moved).await?;
-        let verified = if errand.verify { Some(verify(errand, to, &reached, now).await?) } else { None };
+        let verified = if errand.verify { Some(verify(errand, to, queue, &mut reached, now).await?) } else { None };
         done.push((reached, now, verified));
     }
     let (from, _) = links.both()?;
@@ -225,7 +267,13 @@ async fn count_when(link: &Link, queue: &str, is_expected: impl Fn(Count) -> boo
 }
 
 /// What is wrong with what FerryMQ has; an empty text where nothing is.
-async fn verify(errand: &Errand, to: &Link, reached: &Reached, now: Count) -> Result<String, ImportError> {
+async fn verify(
+    errand: &Errand,
+    to: &Link,
+    queue: &NewQueue,
+    reached: &mut Reached,
+    now: Count,
+) -> Result<String, ImportError> {
     if now.consumers > 0 {
         let consumers = now.consumers;
         return Ok(format!(
@@ -234,9 +282,14 @@ async fn verify(errand: &Errand, to: &Link, reached: &Reached, now: Count) -> Re
     }
     let expected = reached.there_before + reached.moved;
     if now.messages < expected {
-        return Ok(format!("FerryMQ has {} messages of it, and not {expected}; was something consumed?", now.messages));
+        return Ok(format!(
+            "FerryMQ has {} messages of it, and not {expected}; were some consumed, or have they expired?",
+            now.messages
+        ));
     }
-    let found = walk(to, reached, errand.user(), Window::new(errand.window, 0), 0).await?;
+    let Some(found) = walk(errand, to, reached, &errand.rules(queue).await?, 0).await? else {
+        return Ok(format!("it {NOT_READ}; do without --verify"));
+    };
     // They are back before anybody looks.
     all_there(to, &reached.queue, expected).await?;
     if found.holds(reached) {
@@ -251,7 +304,7 @@ async fn verify(errand: &Errand, to: &Link, reached: &Reached, now: Count) -> Re
     }
     Ok(format!(
         "what FerryMQ has behind the first {} messages has the digest {}, and what was read from RabbitMQ {}; was something \
-         published, consumed, or doubled meanwhile?",
+         published, consumed, dead-lettered or doubled meanwhile, or do priorities give another order?",
         reached.there_before,
         found.digest.short(),
         reached.digest.short()

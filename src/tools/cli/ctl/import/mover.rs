@@ -18,14 +18,15 @@ use lapin::{
 use super::{
     Errand, ImportError,
     digest::Digest,
-    link::Link,
+    link::{Count, Link},
     links::Links,
     message::{Message, Without, deliveries_of},
     plan::NewQueue,
     reader::Reader,
+    rules::{Amount, Rules},
     state::{Reached, Stage},
     totals::Totals,
-    walk::{CUT_SHORT, walk},
+    walk::{CUT_SHORT, NOT_READ, walk},
     window::Window,
     writer::Writer,
 };
@@ -88,6 +89,10 @@ async fn attempt(
         count = totals.believed(from, reader.channel(), &queue.name, count).await?;
     }
     let left = count.messages;
+    let rules = errand.rules(queue).await?;
+    if left > 0 {
+        rules.check_times(&queue.in_rabbitmq).map_err(|reason| would_drop(&queue.name, reason))?;
+    }
     let mut reached = match written {
         Some(reached) => reached,
         None => {
@@ -121,10 +126,15 @@ async fn attempt(
         window,
         reached,
         limit,
+        rules,
+        ours: Amount::default(),
         is_counted: false,
         acknowledged: HashSet::new(),
     };
     mover.catch_up(left).await?;
+    if mover.reached.there_before == 0 {
+        mover.ours = Amount { messages: mover.reached.moved, bytes: mover.reached.bytes };
+    }
     let now = if errand.of.copy {
         // RabbitMQ has kept what was copied, and counts it.
         mover.reached.goal.max(left)
@@ -135,6 +145,10 @@ async fn attempt(
     mover.reached.goal = *goal.get_or_insert(now);
     // A quorum queue takes back no slice that was read when its leader changes, and its totals are too old to tell.
     mover.carry_on((errand.of.copy && !queue.is_quorum).then_some(totals)).await
+}
+
+fn would_drop(queue: &str, reason: &'static str) -> ImportError {
+    ImportError::WouldDrop { queue: queue.to_owned(), reason }
 }
 
 /// A queue that is being moved.
@@ -148,6 +162,9 @@ struct Mover<'a> {
     reached: Reached,
     /// How often RabbitMQ hands out a message that is given back, before it drops it.
     limit: Option<u64>,
+    rules: Rules,
+    /// What was published since the queue was last seen empty in FerryMQ.
+    ours: Amount,
     /// Whether this try is among the deliveries that are written down.
     is_counted: bool,
     /// The digests of the last slice that this try acknowledged.
@@ -180,27 +197,28 @@ impl Mover<'_> {
 
     /// What FerryMQ stored of `count` messages that it did not confirm.
     async fn stored(&mut self, count: u64) -> Result<Vec<(Digest, u64)>, ImportError> {
-        let Reached { queue, there_before, moved, .. } = &self.reached;
+        let (queue, confirmed) = (&self.reached.queue.clone(), self.reached.there_before + self.reached.moved);
         let now = self.to.settled_count(&self.to.channel().await?, queue).await?;
-        let confirmed = there_before + moved;
         // A program takes what is in front first. Where nothing was in front of these, it may have taken those that are missing.
         let taken = if confirmed == 0 { count.saturating_sub(now.messages) } else { 0 };
         if now.consumers == 0 && now.messages == confirmed {
-            self.reached.doubled += taken;
+            self.reached.doubled += if self.reached.may_expire { count } else { taken };
             return Ok(Vec::new());
         }
-        let mut why = "is in use".to_owned();
+        let mut why = "is in use, or its messages expire or have priorities".to_owned();
         if now.consumers == 0 && now.messages > confirmed {
-            let window = Window::new(self.errand.window, 0);
-            let found = walk(self.to, &self.reached, self.errand.user(), window, count).await?;
-            if found.holds(&self.reached) {
-                // Where messages of others came in between, or reading stalled, as many of these may be behind what was read.
-                let not_found = count.saturating_sub(u64::try_from(found.behind.len()).unwrap_or(u64::MAX));
-                self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages) + taken);
-                return Ok(found.behind);
-            }
-            if found.messages < confirmed {
-                why = format!("could not be read beyond its first {} messages ({CUT_SHORT})", found.messages);
+            match walk(self.errand, self.to, &mut self.reached, &self.rules, count).await? {
+                Some(found) if found.holds(&self.reached) => {
+                    // Where messages of others came in between, or reading stalled, as many of these may be behind what was read.
+                    let not_found = count.saturating_sub(u64::try_from(found.behind.len()).unwrap_or(u64::MAX));
+                    self.reached.doubled += not_found.min(now.messages.saturating_sub(found.messages) + taken);
+                    return Ok(found.behind);
+                }
+                Some(found) if found.messages < confirmed => {
+                    why = format!("could not be read beyond its first {} messages ({CUT_SHORT})", found.messages);
+                }
+                Some(_) => {}
+                None => NOT_READ.clone_into(&mut why),
             }
         }
         let line = format!(
@@ -244,7 +262,14 @@ impl Mover<'_> {
         while may_go_on.is_ok() {
             let left = usize::try_from(self.reached.goal.saturating_sub(self.reached.moved)).unwrap_or(usize::MAX);
             let most = left.saturating_add(self.reached.known.len()).min(self.window.size().into());
-            let messages = self.read(most).await?;
+            if most == 0 {
+                break;
+            }
+            // Before reading, as RabbitMQ counts what is given back. Messages that FerryMQ has already need no room.
+            let there =
+                self.count_with_room(Amount { messages: u64::from(self.reached.known.len() == 0), bytes: 0 }).await?;
+            let room = usize::try_from(self.rules.room(there.messages)).unwrap_or(usize::MAX);
+            let messages = self.read(most.min(room.max(1))).await?;
             if messages.is_empty() {
                 break;
             }
@@ -288,9 +313,7 @@ impl Mover<'_> {
         let redelivered = new.iter().filter(|message| message.redelivered).count();
         self.reached.redelivered += u64::try_from(redelivered - again).unwrap_or(u64::MAX);
         if !new.is_empty() {
-            self.reached.stage = Stage::Publishing { count: u64::try_from(new.len()).unwrap_or(u64::MAX) };
-            self.errand.folder.write(&self.reached, true)?;
-            self.writer.publish(&new).await?;
+            self.publish(&new).await?;
         }
         for message in new {
             self.reached.add(&message.digest, message.bytes(), message.without);
@@ -308,6 +331,39 @@ impl Mover<'_> {
         let Reached { queue, moved, goal, bytes, .. } = &self.reached;
         self.errand.progress.at(queue, *moved, *goal, *bytes);
         Ok(())
+    }
+
+    /// Returns what the queue has in FerryMQ, if `more` fits in.
+    async fn count_with_room(&mut self, more: Amount) -> Result<Count, ImportError> {
+        let there = self.writer.count().await?;
+        if there.messages == 0 {
+            self.ours = Amount::default();
+        }
+        self.rules.check_length(there.messages, self.ours, more).map_err(|why| would_drop(&self.reached.queue, why))?;
+        Ok(there)
+    }
+
+    /// Publishes messages if they fit, and checks that the queue has kept them: a full one confirms what it drops.
+    async fn publish(&mut self, messages: &[&Message]) -> Result<(), ImportError> {
+        let (count, bytes) = (messages.len() as u64, messages.iter().map(|message| message.bytes()).sum());
+        let before = self.count_with_room(Amount { messages: count, bytes }).await?;
+        self.reached.may_expire |=
+            self.rules.has_ttl() || messages.iter().any(|it| it.properties.expiration().is_some());
+        self.reached.stage = Stage::Publishing { count };
+        self.errand.folder.write(&self.reached, true)?;
+        self.writer.publish(messages).await?;
+        self.ours = Amount { messages: self.ours.messages + count, bytes: self.ours.bytes + bytes };
+        let after = self.writer.count().await?;
+        let is_explained =
+            self.errand.admin.is_some() || self.reached.may_expire || before.consumers.max(after.consumers) > 0;
+        if is_explained || after.messages >= before.messages + count {
+            return Ok(());
+        }
+        Err(would_drop(
+            &self.reached.queue,
+            "it has not grown by all that was published. A program gets from it, or a limit of a Topic or a policy has \
+             dropped messages, and would again; give --with-admin, which sees such limits",
+        ))
     }
 
     /// Acknowledges these and all before them at once, and waits until RabbitMQ took it; a copy acknowledges nothing.
@@ -352,7 +408,10 @@ impl Mover<'_> {
         };
         let slice = self.reader.slice(u16::try_from(most).unwrap_or(u16::MAX), note).await?;
         let user = self.errand.user();
-        let messages: Vec<_> = slice.into_iter().map(|delivery: Delivery| Message::new(delivery, user)).collect();
+        let messages: Vec<_> = slice
+            .into_iter()
+            .map(|delivery: Delivery| Message::new(delivery, user, self.rules.keeps_expiration))
+            .collect();
         self.window.learn(messages.len(), messages.iter().map(Message::bytes).sum());
         Ok(messages)
     }

@@ -2,16 +2,29 @@
 
 use std::collections::BTreeSet;
 
+use ferrymq_admin_api::{Attributes, Policy, VirtualHost};
 use ferrymq_server::RoutingKey;
 use serde_json::{Map, Value};
 
 use super::{
     definitions::{Binding, Definitions, Exchange, Queue},
-    rest,
+    topology::{self, Vertex},
 };
 
 /// Arguments of a queue that FerryMQ has as well.
-const TAKEN: [&str; 2] = ["x-queue-type", "x-quorum-initial-group-size"];
+const TAKEN: [&str; 11] = [
+    "x-queue-type",
+    "x-quorum-initial-group-size",
+    "x-message-ttl",
+    "x-expires",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-overflow",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-single-active-consumer",
+    "x-consumer-timeout",
+];
 /// The same, of a stream.
 const TAKEN_OF_STREAMS: [&str; 4] = ["x-queue-type", "x-initial-cluster-size", "x-max-age", "x-max-length-bytes"];
 /// Arguments that say how RabbitMQ keeps a queue, and nothing of what it does.
@@ -25,9 +38,15 @@ const TUNING: [&str; 7] = [
     "x-stream-max-segment-size-bytes",
 ];
 
+/// The type of a delayed exchange.
+const DELAYED: &str = "x-delayed-message";
+
 /// What is to be done.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
+    /// The settings of the virtual host, where it has any.
+    pub(super) host: Option<VirtualHost>,
+    pub(super) policies: Vec<Policy>,
     pub(super) exchanges: Vec<NewExchange>,
     pub(super) queues: Vec<NewQueue>,
     pub(super) bindings: Vec<NewBinding>,
@@ -45,14 +64,15 @@ pub(super) struct NewExchange {
     pub(super) durable: bool,
     pub(super) auto_delete: bool,
     pub(super) internal: bool,
+    pub(super) arguments: Map<String, Value>,
 }
 
 /// A queue to be made.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct NewQueue {
     pub(super) name: String,
     pub(super) durable: bool,
-    /// Those that FerryMQ has as well: texts and whole numbers.
+    /// Those that FerryMQ has as well.
     pub(super) arguments: Map<String, Value>,
     /// Whether its messages are moved: not those of a stream, nor those that may wait to be dead-lettered.
     pub(super) has_messages: bool,
@@ -62,14 +82,20 @@ pub(super) struct NewQueue {
     pub(super) mean_bytes: u64,
     /// How often RabbitMQ hands out a message of it before it drops it.
     pub(super) delivery_limit: Option<u64>,
+    /// Its time to live, expiry, lengths and dead-letter exchange in RabbitMQ, by arguments and policies.
+    pub(super) in_rabbitmq: Attributes,
+    /// Its dead letters can reach a queue or an exchange that is not carried over.
+    pub(super) lacks_dead_letter_route: bool,
 }
 
 /// A binding to be made.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct NewBinding {
     pub(super) exchange: String,
-    pub(super) queue: String,
+    pub(super) destination: String,
+    pub(super) to_exchange: bool,
     pub(super) routing_key: String,
+    pub(super) arguments: Map<String, Value>,
 }
 
 /// What is not carried over, or not as it is.
@@ -96,56 +122,39 @@ impl Plan {
     }
 }
 
-/// Plans all of it; or, where queues are named, only these and what they are bound to.
+/// Plans all exchanges, queues and bindings; or, where queues are named, these, what routes to them, and where their dead
+/// letters go.
 pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     let mut plan = Plan::default();
-    let wanted = |name: &str| only.is_empty() || only.iter().any(|queue| queue == name);
-    for queue in definitions.queues.iter().filter(|queue| wanted(&queue.name)) {
-        plan_queue(queue, !only.is_empty(), &mut plan);
+    let named: Vec<_> = only.iter().map(|name| Vertex::Queue(name)).collect();
+    let (before, behind) = (topology::upstream(definitions, named.clone()), topology::downstream(definitions, named));
+    let is_wanted = |vertex| only.is_empty() || before.contains(&vertex) || behind.contains(&vertex);
+    let queues = definitions.queues.iter().map(|it| (Vertex::Queue(&it.name), why_not(it).is_none()));
+    let all = queues.chain(definitions.exchanges.iter().map(|it| (Vertex::Exchange(&it.name), is_supported(it))));
+    let made: BTreeSet<_> = all.clone().filter_map(|(vertex, is_made)| is_made.then_some(vertex)).collect();
+    let broken =
+        topology::upstream(definitions, all.filter_map(|(vertex, is_made)| (!is_made).then_some(vertex)).collect());
+    for queue in definitions.queues.iter().filter(|queue| is_wanted(Vertex::Queue(&queue.name))) {
+        plan_queue(queue, only, &broken, &mut plan);
     }
-    plan.queues.sort_by(|one, other| one.name.cmp(&other.name));
-    let sources: BTreeSet<&str> = definitions
-        .bindings
-        .iter()
-        .filter(|binding| wanted(&binding.destination))
-        .map(|binding| &*binding.source)
-        .collect();
-    for exchange in &definitions.exchanges {
-        if only.is_empty() || sources.contains(&*exchange.name) {
-            plan_exchange(exchange, &mut plan);
-        }
+    // Those that expire into others come last, so that their dead letters do not get between the messages of these.
+    plan.queues.sort_by_cached_key(|queue| {
+        let rules = &queue.in_rabbitmq;
+        (rules.dead_letter_exchange.as_ref().map(|_| rules.message_ttl.is_some()), queue.name.clone())
+    });
+    for exchange in definitions.exchanges.iter().filter(|exchange| is_wanted(Vertex::Exchange(&exchange.name))) {
+        plan_exchange(exchange, &mut plan);
     }
-    let feeding = with_those_before(sources, &definitions.bindings);
     for binding in &definitions.bindings {
-        if wanted(&binding.destination) || leads_to_one_of(binding, &feeding) {
-            plan_binding(binding, definitions, &mut plan);
+        let (source, destination) = (Vertex::Exchange(&binding.source), topology::destination(binding));
+        if only.is_empty() || before.contains(&destination) || behind.contains(&source) {
+            plan_binding(binding, &made, &mut plan);
         }
     }
-    rest::leave_policies(definitions, &mut plan);
     if only.is_empty() {
         leave_unlisted(definitions, &mut plan);
-        rest::leave_users(definitions, &mut plan);
     }
     plan
-}
-
-/// These exchanges, and all that pass messages on to them, by however many others.
-fn with_those_before<'a>(mut exchanges: BTreeSet<&'a str>, bindings: &'a [Binding]) -> BTreeSet<&'a str> {
-    loop {
-        let known = exchanges.len();
-        for binding in bindings {
-            if leads_to_one_of(binding, &exchanges) {
-                exchanges.insert(binding.source.as_str());
-            }
-        }
-        if exchanges.len() == known {
-            return exchanges;
-        }
-    }
-}
-
-fn leads_to_one_of(binding: &Binding, exchanges: &BTreeSet<&str>) -> bool {
-    binding.destination_type != "queue" && exchanges.contains(binding.destination.as_str())
 }
 
 /// Queues are listed page by page: for each that goes meanwhile, another slips to a page that was read. Bindings come at once,
@@ -159,104 +168,130 @@ fn leave_unlisted(definitions: &Definitions, plan: &mut Plan) {
     }
 }
 
-fn plan_queue(queue: &Queue, is_named: bool, plan: &mut Plan) {
-    let name = &queue.name;
-    let messages = match queue.messages {
+fn messages_of(queue: &Queue) -> String {
+    match queue.messages {
         Some(count) => format!("its {count} messages"),
         None => "its messages (number not known)".to_owned(),
-    };
-    let stays = if queue.messages == Some(0) { String::new() } else { format!("; {messages} stay in RabbitMQ") };
-    if queue.exclusive {
-        return plan.leave(
-            "queue",
-            name,
-            "exclusive: it is gone with the connection of its program, which declares it anew",
-        );
     }
-    if name.starts_with("amq.") {
-        return plan.leave("queue", name, format!("named by RabbitMQ; its program declares another{stays}"));
-    }
-    if queue.auto_delete {
-        let why = format!("deleted with its last consumer; its program declares it anew{stays}");
-        return plan.leave("queue", name, why);
-    }
-    let stream = match queue.kind.as_str() {
-        "classic" | "quorum" => false,
-        "stream" => true,
-        other => {
-            let why = format!("of the type '{other}', which FerryMQ does not have{stays}");
-            return plan.leave("queue", name, why);
+}
+
+/// Returns why a queue is not made, if it is not.
+fn why_not(queue: &Queue) -> Option<String> {
+    let why = match queue.kind.as_str() {
+        _ if queue.exclusive => {
+            return Some("exclusive: it is gone with the connection of its program, which declares it anew".to_owned());
         }
+        _ if queue.name.starts_with("amq.") => "named by RabbitMQ; its program declares another".to_owned(),
+        _ if queue.auto_delete => "deleted with its last consumer; its program declares it anew".to_owned(),
+        "classic" | "quorum" | "stream" => return None,
+        other => format!("of the type '{other}', which FerryMQ does not have"),
     };
-    let taken: &[&str] = if stream { &TAKEN_OF_STREAMS } else { &TAKEN };
+    Some(if queue.messages == Some(0) { why } else { format!("{why}; {} stay in RabbitMQ", messages_of(queue)) })
+}
+
+fn plan_queue(queue: &Queue, only: &[String], broken: &BTreeSet<Vertex<'_>>, plan: &mut Plan) {
+    if let Some(why) = why_not(queue) {
+        return plan.leave("queue", &queue.name, why);
+    }
+    let arguments = plan_arguments(queue, plan);
+    let is_named = only.contains(&queue.name);
+    let has_messages = (only.is_empty() || is_named) && plan_messages(queue, is_named, plan);
+    plan.queues.push(NewQueue {
+        name: queue.name.clone(),
+        durable: queue.durable,
+        arguments,
+        has_messages,
+        is_quorum: queue.kind == "quorum",
+        mean_bytes: queue.message_bytes.checked_div(queue.messages.unwrap_or(0)).unwrap_or(0),
+        delivery_limit: queue.lowest_delivery_limit(),
+        in_rabbitmq: Attributes {
+            message_ttl: queue.limit("message-ttl"),
+            expires: queue.limit("expires"),
+            max_length: queue.limit("max-length"),
+            max_length_bytes: queue.limit("max-length-bytes"),
+            dead_letter_exchange: queue.text("dead-letter-exchange").map(str::to_owned),
+            ..Attributes::default()
+        },
+        lacks_dead_letter_route: topology::dead_letter_target(queue).is_some_and(|target| broken.contains(&target)),
+    });
+}
+
+fn plan_arguments(queue: &Queue, plan: &mut Plan) -> Map<String, Value> {
     let mut arguments = Map::new();
     for (argument, value) in &queue.arguments {
-        if taken.contains(&&**argument) && (value.is_string() || value.is_i64()) {
+        let is_taken = match (queue.kind.as_str(), argument.as_str()) {
+            ("stream", key) => TAKEN_OF_STREAMS.contains(&key),
+            ("classic", "x-max-priority") | ("quorum", "x-delivery-limit" | "x-dead-letter-strategy") => true,
+            (_, key) => TAKEN.contains(&key),
+        };
+        if is_taken && (value.is_string() || value.is_i64() || value.is_boolean()) {
             arguments.insert(argument.clone(), value.clone());
         } else if !TUNING.contains(&&**argument) {
-            plan.leave("argument", name, format!("{argument}: {value} is not in FerryMQ; the queue is made without"));
+            let why = format!("{argument}: {value} is not in FerryMQ; the queue is made without");
+            plan.leave("argument", &queue.name, why);
         }
     }
-    let by_policies = &queue.effective_policy_definition;
-    if by_policies.as_object().is_some_and(|definition| !definition.is_empty()) {
-        plan.leave("policy", name, format!("policies give this queue {by_policies}; it is made without"));
+    // It may have its type from the default of its virtual host.
+    if queue.kind != "classic" {
+        arguments.insert("x-queue-type".to_owned(), queue.kind.as_str().into());
     }
-    if stream {
+    arguments
+}
+
+/// Returns whether a queue's messages are moved.
+fn plan_messages(queue: &Queue, is_named: bool, plan: &mut Plan) -> bool {
+    let (name, messages, by_policies) = (&queue.name, messages_of(queue), &queue.effective_policy_definition);
+    if queue.kind == "stream" {
         plan.leave("messages", name, format!("a stream is made without {messages}"));
-    } else if queue.expires() {
+        if by_policies.as_object().is_some_and(|definition| !definition.is_empty()) {
+            plan.leave("policy", name, format!("policies give this stream {by_policies}; it is made without"));
+        }
+        return false;
+    }
+    if let Some(milliseconds) = queue.limit("expires") {
         let why = format!(
-            "it expires: once its consumers are stopped, RabbitMQ may delete it with its messages before its turn comes. \
-             Take `expires` out of its policy before they stop; or, if programs consume from it, move it at once and before \
-             the others, with --queue '{name}'"
+            "it expires: after {milliseconds} ms without use it is deleted with its messages, in RabbitMQ before its turn \
+             comes, and in FerryMQ once the import has ended. Take `expires` out of its policy before its consumers stop; or \
+             start them on FerryMQ, and move it before the others, with --queue '{name}'"
         );
         plan.leave("expiry", name, why);
     }
     // Nothing tells a queue for delays from one for work whose consumers are stopped: who names it knows.
-    let waits = !stream && !is_named && queue.passes_on_what_expires();
-    if waits {
-        let why = format!(
-            "NOT moved: {messages} stay in RabbitMQ, as it has a TTL and dead letters, and FerryMQ would never pass them on. \
-             If programs consume from this queue, move them: run the same command with --queue '{name}'. If they wait there \
-             for a retry or a delay, let them expire, and run the same command again"
-        );
-        plan.leave("messages", name, why);
-        // A backlog that stays must not look like a move that is done.
-        plan.needs_another_run |= queue.messages != Some(0);
+    if is_named || !queue.passes_on_what_expires() {
+        return true;
     }
-    plan.queues.push(NewQueue {
-        name: name.clone(),
-        durable: queue.durable,
-        arguments,
-        has_messages: !stream && !waits,
-        is_quorum: queue.kind == "quorum",
-        mean_bytes: queue.message_bytes.checked_div(queue.messages.unwrap_or(0)).unwrap_or(0),
-        delivery_limit: queue.lowest_delivery_limit(),
-    });
+    let why = format!(
+        "NOT moved: {messages} stay in RabbitMQ, as it has a TTL and dead letters, and each would wait its whole TTL again in \
+         FerryMQ. Where that does no harm, run the same command with --queue '{name}'; else let them expire, and run the same \
+         command again"
+    );
+    plan.leave("messages", name, why);
+    // A backlog that stays must not look like a move that is done.
+    plan.needs_another_run |= queue.messages != Some(0);
+    false
 }
 
 fn plan_exchange(exchange: &Exchange, plan: &mut Plan) {
-    let name = &exchange.name;
+    let Exchange { name, kind, durable, auto_delete, internal, mut arguments, .. } = exchange.clone();
     // The default one, and those that every broker has.
     if name.is_empty() || name.starts_with("amq.") {
         return;
     }
-    if exchange.kind == "x-delayed-message" {
+    if kind == DELAYED {
         leave_delayed(exchange, plan);
     }
-    if !kind_is_there(&exchange.kind) {
-        let why = format!("of the type '{}'; FerryMQ has direct, fanout and topic", exchange.kind);
-        return plan.leave("exchange", name, why);
+    if !is_supported(exchange) {
+        let why = format!("of the type '{}'; FerryMQ has direct, fanout, topic and headers", routing_type(exchange));
+        return plan.leave("exchange", &name, why);
     }
-    for (argument, value) in &exchange.arguments {
-        plan.leave("argument", name, format!("{argument}: {value} is not in FerryMQ; the exchange is made without"));
-    }
-    plan.exchanges.push(NewExchange {
-        name: name.clone(),
-        kind: exchange.kind.clone(),
-        durable: exchange.durable,
-        auto_delete: exchange.auto_delete,
-        internal: exchange.internal,
+    arguments.retain(|key, value| {
+        let is_taken = matches!(key.as_str(), "alternate-exchange" | "x-delayed-type") && value.is_string();
+        if !is_taken {
+            plan.leave("argument", &name, format!("{key}: {value} is not in FerryMQ; the exchange is made without"));
+        }
+        is_taken
     });
+    plan.exchanges.push(NewExchange { name, kind, durable, auto_delete, internal, arguments });
 }
 
 /// Also where none are counted: each node keeps its own, and tells only of these.
@@ -270,292 +305,40 @@ fn leave_delayed(exchange: &Exchange, plan: &mut Plan) {
     plan.needs_another_run |= exchange.messages_delayed.is_some_and(|count| count > 0);
 }
 
-fn kind_is_there(kind: &str) -> bool {
-    matches!(kind, "direct" | "fanout" | "topic")
+fn routing_type(exchange: &Exchange) -> &str {
+    let of_delayed = exchange.arguments.get("x-delayed-type").filter(|_| exchange.kind == DELAYED);
+    of_delayed.and_then(Value::as_str).unwrap_or(&exchange.kind)
 }
 
-fn plan_binding(binding: &Binding, definitions: &Definitions, plan: &mut Plan) {
-    let Binding { source, destination, destination_type, routing_key } = binding;
-    // Every queue is bound to the default exchange by its name.
-    if source.is_empty() {
+fn is_supported(exchange: &Exchange) -> bool {
+    matches!(routing_type(exchange), "direct" | "fanout" | "topic" | "headers")
+        && !exchange.name.starts_with("amq.rabbitmq.")
+}
+
+fn plan_binding(binding: &Binding, made: &BTreeSet<Vertex<'_>>, plan: &mut Plan) {
+    let Binding { source, destination, destination_type, routing_key, arguments } = binding.clone();
+    // Every queue is bound to the default exchange by its name. Why a destination is not made is said of that.
+    if source.is_empty() || !made.contains(&topology::destination(binding)) {
         return;
     }
     let name = format!("{source} -> {destination}");
-    if destination_type != "queue" {
-        return plan.leave(
-            "binding",
-            &name,
-            "from exchange to exchange; bind each queue to the exchange that is published to. A Topic's `bindings` do that for \
-             all of its queues, whatever their `routingKeys`, and pass nothing on along a chain of exchanges",
-        );
-    }
-    if !plan.queues.iter().any(|queue| queue.name == *destination) {
-        // Why is said of the queue.
-        return;
-    }
-    let source_is_there = if source.starts_with("amq.") {
-        let kind = definitions.exchanges.iter().find(|exchange| exchange.name == *source);
-        kind.is_some_and(|exchange| kind_is_there(&exchange.kind)) && !source.starts_with("amq.rabbitmq.")
-    } else {
-        plan.exchanges.iter().any(|exchange| exchange.name == *source)
-    };
-    if !source_is_there {
+    if !made.contains(&Vertex::Exchange(&source)) {
         return plan.leave("binding", &name, format!("'{routing_key}', of an exchange that is not carried over"));
     }
     if let Err(invalid) = RoutingKey::new(routing_key.clone()) {
-        let why = format!("{routing_key:?} is no key in FerryMQ: {invalid}; bind the queue with another one");
+        let why = format!("{routing_key:?} is no key in FerryMQ: {invalid}; bind it with another one");
         return plan.leave("binding", &name, why);
     }
-    plan.bindings.push(NewBinding {
-        exchange: source.clone(),
-        queue: destination.clone(),
-        routing_key: routing_key.clone(),
-    });
+    // The management API writes void as this text, and does not tell the types within a list or a table.
+    for (key, value) in arguments.iter().filter(|(_, it)| **it == "undefined" || it.is_array() || it.is_object()) {
+        let why = format!(
+            "{key}: {value} may have another type in RabbitMQ, and match other messages; have its program bind again"
+        );
+        plan.leave("argument", &name, why);
+    }
+    let to_exchange = destination_type != "queue";
+    plan.bindings.push(NewBinding { exchange: source, destination, to_exchange, routing_key, arguments });
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn definitions(exchanges: &str, queues: &str, bindings: &str) -> Definitions {
-        Definitions {
-            exchanges: serde_json::from_str(exchanges).unwrap(),
-            queues: serde_json::from_str(queues).unwrap(),
-            bindings: serde_json::from_str(bindings).unwrap(),
-            policies: Some(Vec::new()),
-            operator_policies: Some(Vec::new()),
-            ..Definitions::default()
-        }
-    }
-
-    fn queue(more: &str) -> Plan {
-        let queue = format!(r#"[{{"name":"q","durable":true,"auto_delete":false,"messages":7{more}}}]"#);
-        plan(&definitions("[]", &queue, "[]"), &["q".to_owned()])
-    }
-
-    fn why(plan: &Plan) -> Vec<&str> {
-        plan.left.iter().map(|left| &*left.why).collect()
-    }
-
-    #[test]
-    fn a_queue_is_made_with_what_is_there_and_what_is_not_is_said() {
-        let plan = queue(r#","arguments":{"x-queue-type":"quorum","x-message-ttl":60000,"x-queue-version":2}"#);
-        assert_eq!(plan.queues[0].arguments.keys().collect::<Vec<_>>(), ["x-queue-type"]);
-        assert_eq!(why(&plan), ["x-message-ttl: 60000 is not in FerryMQ; the queue is made without"]);
-    }
-
-    #[test]
-    fn queues_that_belong_to_a_program_or_are_of_another_kind_stay_and_so_do_their_messages() {
-        for (more, told) in [
-            (r#","exclusive":true"#, "exclusive"),
-            (r#","type":"rabbit_mqtt_qos0_queue""#, "its 7 messages stay in RabbitMQ"),
-        ] {
-            let plan = queue(more);
-            assert!(plan.queues.is_empty() && why(&plan)[0].contains(told), "{plan:?}");
-        }
-        let automatic = r#"[{"name":"a","durable":true,"auto_delete":true},{"name":"amq.gen-1","durable":false,"auto_delete":false}]"#;
-        let plan = plan(&definitions("[]", automatic, "[]"), &[]);
-        assert!(plan.queues.is_empty() && plan.left.len() == 3, "{plan:?}");
-    }
-
-    #[test]
-    fn a_quorum_queue_of_which_no_delivery_limit_is_told_has_the_usual_one() {
-        for (more, limit) in [
-            (r#","type":"quorum""#, Some(20)),
-            (r#","type":"quorum","delivery_limit":"unlimited""#, None),
-            (r#","type":"quorum","arguments":{"x-delivery-limit":-1}"#, None),
-            (r#","type":"quorum","effective_policy_definition":{"delivery-limit":50}"#, Some(50)),
-            (r#","type":"classic""#, None),
-        ] {
-            assert_eq!(queue(more).queues[0].delivery_limit, limit, "{more}");
-        }
-    }
-
-    #[test]
-    fn what_policies_give_a_queue_is_said() {
-        let plan = queue(r#","effective_policy_definition":{"message-ttl":5}"#);
-        assert_eq!(why(&plan), [r#"policies give this queue {"message-ttl":5}; it is made without"#]);
-        for none in ["{}", "[]", "null"] {
-            assert!(queue(&format!(r#","effective_policy_definition":{none}"#)).left.is_empty(), "{none}");
-        }
-    }
-
-    #[test]
-    fn policies_of_both_kinds_are_said_also_where_queues_are_chosen() {
-        let one = |name: &str| format!(r#"[{{"name":"{name}","pattern":"^q","definition":{{"max-length":9}}}}]"#);
-        let said = |policies: &str, operator_policies: &str| -> Vec<String> {
-            let all = Definitions {
-                policies: serde_json::from_str(policies).unwrap(),
-                operator_policies: serde_json::from_str(operator_policies).unwrap(),
-                ..Definitions::default()
-            };
-            plan(&all, &["q".to_owned()]).left.iter().map(|left| format!("{} {}", left.kind, left.name)).collect()
-        };
-        assert_eq!(said(&one("short"), &one("cap")), ["policy short", "policy cap"]);
-        // What was not seen is not taken for none.
-        assert_eq!(said("[]", "null"), ["policies "]);
-        assert_eq!(said("null", "null"), ["policies "]);
-    }
-
-    #[test]
-    fn bindings_between_exchanges_that_lead_to_a_chosen_queue_are_said() {
-        let exchanges = r#"[{"name":"c","type":"topic","durable":true,"auto_delete":false,"internal":false}]"#;
-        let queues = r#"[{"name":"q","durable":true,"auto_delete":false}]"#;
-        let bindings = r#"[
-            {"source":"a","destination":"b","destination_type":"exchange","routing_key":"k"},
-            {"source":"b","destination":"a","destination_type":"exchange","routing_key":"k"},
-            {"source":"b","destination":"c","destination_type":"exchange","routing_key":"k"},
-            {"source":"c","destination":"beyond","destination_type":"exchange","routing_key":"k"},
-            {"source":"aside","destination":"c","destination_type":"queue","routing_key":"k"},
-            {"source":"before","destination":"aside","destination_type":"exchange","routing_key":"k"},
-            {"source":"c","destination":"q","destination_type":"queue","routing_key":"k"}]"#;
-        let plan = plan(&definitions(exchanges, queues, bindings), &["q".to_owned()]);
-        let left: Vec<_> = plan.left.iter().map(|left| &*left.name).collect();
-        assert_eq!(left, ["a -> b", "b -> a", "b -> c"]);
-        assert_eq!((plan.exchanges.len(), plan.bindings.len()), (1, 1));
-    }
-
-    #[test]
-    fn messages_that_wait_to_be_dead_lettered_stay_unless_their_queue_is_named() {
-        let unnamed = |messages: u64, more: &str| {
-            let queue = format!(r#"[{{"name":"q","durable":true,"auto_delete":false,"messages":{messages}{more}}}]"#);
-            plan(&definitions("[]", &queue, "[]"), &[])
-        };
-        for (more, waits) in [
-            (r#","arguments":{"x-message-ttl":5,"x-dead-letter-exchange":""}"#, true),
-            (r#","effective_policy_definition":{"message-ttl":5,"dead-letter-exchange":"work"}"#, true),
-            (r#","arguments":{"x-message-ttl":5},"effective_policy_definition":{"dead-letter-exchange":"work"}"#, true),
-            (r#","arguments":{"x-message-ttl":5}"#, false),
-            (r#","arguments":{"x-dead-letter-exchange":"dead"}"#, false),
-        ] {
-            let (all, empty, named) = (unnamed(7, more), unnamed(0, more), queue(more));
-            assert_eq!((all.queues[0].has_messages, all.needs_another_run), (!waits, waits), "{more}");
-            assert_eq!(why(&all).iter().any(|why| why.contains("with --queue 'q'")), waits, "{more}");
-            assert!(!empty.needs_another_run && !named.needs_another_run && named.queues[0].has_messages, "{more}");
-        }
-    }
-
-    #[test]
-    fn a_queue_that_was_made_and_has_messages_at_the_end_is_not_called_missed() {
-        let mut plan = queue("");
-        plan.miss("q", "it was not listed");
-        assert_eq!(why(&plan), ["at the end it has messages in RabbitMQ, or cannot be counted"]);
-        assert!(plan.needs_another_run);
-    }
-
-    #[test]
-    fn messages_that_wait_in_an_exchange_are_said_and_keep_a_move_from_being_done() {
-        for (more, told, waits) in [
-            (r#","messages_delayed":3"#, "asked: 3)", true),
-            (r#","messages_delayed":0"#, "asked: 0)", false),
-            ("", "asked: number not known)", false),
-        ] {
-            let exchanges = format!(
-                r#"[{{"name":"later","type":"x-delayed-message","durable":true,"auto_delete":false,"internal":false{more}}}]"#
-            );
-            let plan = plan(&definitions(&exchanges, "[]", "[]"), &[]);
-            assert!(why(&plan)[0].contains(told), "{plan:?}");
-            assert_eq!(plan.needs_another_run, waits, "{more}");
-        }
-    }
-
-    #[test]
-    fn a_queue_that_may_expire_before_its_turn_is_warned_of_and_moved() {
-        for (more, expires) in [
-            (r#","arguments":{"x-expires":60000}"#, true),
-            (r#","effective_policy_definition":{"expires":60000}"#, true),
-            (r#","arguments":{"x-message-ttl":60000}"#, false),
-        ] {
-            let plan = queue(more);
-            assert_eq!(why(&plan).iter().any(|why| why.starts_with("it expires")), expires, "{more}");
-            assert!(plan.queues[0].has_messages && !plan.needs_another_run, "{more}");
-        }
-    }
-
-    #[test]
-    fn a_stream_is_made_without_its_messages() {
-        let plan = queue(r#","type":"stream","arguments":{"x-queue-type":"stream","x-max-age":"7D"}"#);
-        assert!(!plan.queues[0].has_messages && plan.queues[0].arguments.len() == 2);
-        assert_eq!(why(&plan), ["a stream is made without its 7 messages"]);
-    }
-
-    #[test]
-    fn messages_that_rabbitmq_does_not_count_are_not_taken_for_none() {
-        let queues = r#"[
-            {"name":"empty","durable":true,"auto_delete":true,"messages":0},
-            {"name":"uncounted","durable":true,"auto_delete":true},
-            {"name":"log","type":"stream","durable":true,"auto_delete":false}]"#;
-        let plan = plan(&definitions("[]", queues, "[]"), &[]);
-        let told = why(&plan);
-        assert!(told[0].ends_with("declares it anew"), "{told:?}");
-        assert!(told[1].ends_with("; its messages (number not known) stay in RabbitMQ"), "{told:?}");
-        assert_eq!(told[2], "a stream is made without its messages (number not known)");
-    }
-
-    #[test]
-    fn bindings_follow_their_exchange_and_their_queue() {
-        let exchanges = r#"[
-            {"name":"","type":"direct","durable":true,"auto_delete":false,"internal":false},
-            {"name":"amq.topic","type":"topic","durable":true,"auto_delete":false,"internal":false},
-            {"name":"amq.headers","type":"headers","durable":true,"auto_delete":false,"internal":false},
-            {"name":"orders","type":"topic","durable":true,"auto_delete":false,"internal":false,"arguments":{"alternate-exchange":"lost"}},
-            {"name":"by-header","type":"headers","durable":true,"auto_delete":false,"internal":false}]"#;
-        let queues = r#"[{"name":"q","durable":true,"auto_delete":false}]"#;
-        let binding = |source: &str, kind: &str| {
-            format!(
-                r#"{{"source":"{source}","destination":"q","destination_type":"{kind}","routing_key":"k","arguments":{{}}}}"#
-            )
-        };
-        let bindings = [
-            ("", "queue"),
-            ("amq.topic", "queue"),
-            ("amq.headers", "queue"),
-            ("orders", "queue"),
-            ("by-header", "queue"),
-            ("orders", "exchange"),
-        ]
-        .map(|(source, kind)| binding(source, kind))
-        .join(",");
-        let plan = plan(&definitions(exchanges, queues, &format!("[{bindings}]")), &[]);
-        let made: Vec<_> = plan.bindings.iter().map(|binding| &*binding.exchange).collect();
-        assert_eq!((made, plan.exchanges.len()), (vec!["amq.topic", "orders"], 1));
-        let left: Vec<_> = plan.left.iter().map(|left| (left.kind, &*left.name)).collect();
-        assert_eq!(
-            left,
-            [
-                ("argument", "orders"),
-                ("exchange", "by-header"),
-                ("binding", "amq.headers -> q"),
-                ("binding", "by-header -> q"),
-                ("binding", "orders -> q"),
-                ("users", ""),
-            ]
-        );
-    }
-
-    #[test]
-    fn a_binding_whose_key_ferrymq_would_refuse_is_said_and_the_others_are_made() {
-        let exchanges = r#"[{"name":"orders","type":"topic","durable":true,"auto_delete":false,"internal":false}]"#;
-        let queues = r#"[{"name":"q","durable":true,"auto_delete":false}]"#;
-        let bindings = r#"[
-            {"source":"orders","destination":"q","destination_type":"queue","routing_key":"paid\n"},
-            {"source":"orders","destination":"q","destination_type":"queue","routing_key":"paid"}]"#;
-        let plan = plan(&definitions(exchanges, queues, bindings), &["q".to_owned()]);
-        let made: Vec<_> = plan.bindings.iter().map(|binding| &*binding.routing_key).collect();
-        assert_eq!(made, ["paid"]);
-        assert!(why(&plan)[0].starts_with(r#""paid\n" is no key in FerryMQ"#), "{plan:?}");
-    }
-
-    #[test]
-    fn a_queue_that_slipped_between_two_pages_of_the_list_is_said() {
-        let bindings = r#"[
-            {"source":"","destination":"listed","destination_type":"queue","routing_key":"listed"},
-            {"source":"","destination":"amq.gen-1","destination_type":"queue","routing_key":"amq.gen-1"},
-            {"source":"","destination":"slipped","destination_type":"queue","routing_key":"slipped"}]"#;
-        let queues = r#"[{"name":"listed","durable":true,"auto_delete":false}]"#;
-        let plan = plan(&definitions("[]", queues, bindings), &[]);
-        let left: Vec<_> = plan.left.iter().filter(|left| left.kind == "queue").map(|left| &*left.name).collect();
-        assert_eq!(left, ["slipped"]);
-        assert!(plan.needs_another_run);
-    }
-}
+mod tests;

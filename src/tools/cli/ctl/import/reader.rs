@@ -13,7 +13,7 @@ use futures::StreamExt;
 use lapin::{
     Channel, ErrorKind,
     message::Delivery,
-    options::{BasicConsumeOptions, BasicQosOptions},
+    options::{BasicConsumeOptions, BasicNackOptions, BasicQosOptions},
     types::FieldTable,
 };
 
@@ -169,6 +169,10 @@ impl<'a> Reader<'a> {
 
     /// Gives back all that was read and not settled.
     pub(super) async fn give_back(self) {
+        if self.link.side == Side::FerryMq {
+            // Unlike a closed channel, a nack does not count towards the delivery limit.
+            let _ = self.channel.basic_nack(0, BasicNackOptions { multiple: true, requeue: true }).await;
+        }
         // Where the connection is lost, that gives it back.
         let _ = self.channel.close(200, "given back".into()).await;
     }

@@ -5,9 +5,13 @@ use std::path::PathBuf;
 use super::{
     link::Count,
     plan::{Left, Plan},
+    rest,
     state::Reached,
 };
-use crate::table::Table;
+use crate::{
+    ctl::policies,
+    table::{Table, pairs},
+};
 
 /// What is not carried over without being named.
 const NOT_LOOKED_AT: &str =
@@ -54,16 +58,25 @@ impl Row {
 /// What would be made.
 pub(super) fn plan(plan: &Plan) -> String {
     let mut table = Table::new(["KIND", "NAME", "AS"]);
+    if let Some(host) = &plan.host {
+        table.row(["vhost".to_owned(), host.name.clone(), rest::settings(host)]);
+    }
+    for policy in &plan.policies {
+        let gives = format!("'{}' {}", policy.pattern, policies::settings(policy));
+        table.row(["policy".to_owned(), policy.name.clone(), gives]);
+    }
     for exchange in &plan.exchanges {
-        table.row(["exchange".to_owned(), exchange.name.clone(), exchange.kind.clone()]);
+        let kind = format!("{} {}", exchange.kind, pairs(&exchange.arguments));
+        table.row(["exchange".to_owned(), exchange.name.clone(), kind]);
     }
     for queue in &plan.queues {
         let kind = queue.arguments.get("x-queue-type").and_then(|kind| kind.as_str()).unwrap_or("classic");
-        table.row(["queue".to_owned(), queue.name.clone(), kind.to_owned()]);
+        let others = pairs(queue.arguments.iter().filter(|(key, _)| *key != "x-queue-type"));
+        table.row(["queue".to_owned(), queue.name.clone(), format!("{kind} {others}")]);
     }
     for binding in &plan.bindings {
-        let name = format!("{} -> {}", binding.exchange, binding.queue);
-        table.row(["binding".to_owned(), name, format!("'{}'", binding.routing_key)]);
+        let name = format!("{} -> {}", binding.exchange, binding.destination);
+        table.row(["binding".to_owned(), name, format!("'{}' {}", binding.routing_key, pairs(&binding.arguments))]);
     }
     format!("carried over:\n{table}\n{}", left(plan))
 }
@@ -123,7 +136,7 @@ fn sentences(row: &Row) -> Vec<String> {
             told.push(format!("{queue}: {count} messages are without {what}"));
         }
     };
-    without(reached.without.expiration, "their expiration: in FerryMQ no message expires");
+    without(reached.without.expiration, "their expiration: the way of their dead letters is not carried over");
     without(reached.without.user, "their user-id, which FerryMQ takes only of the user who publishes");
     without(reached.without.copies, "their headers CC and BCC; where these lead to, RabbitMQ had sent them already");
     if reached.doubled > 0 {
@@ -177,7 +190,7 @@ fn sentences(row: &Row) -> Vec<String> {
     let expected = reached.there_before + reached.moved;
     if reached.of.copy && now.messages < expected {
         told.push(format!(
-            "{queue}: FerryMQ has {} messages and not {expected}: they were consumed, or the queue was emptied; to copy this \
+            "{queue}: FerryMQ has {} messages and not {expected}: they were consumed or have expired, or the queue was emptied; to copy this \
              queue anew, delete {} and run the same command again: what FerryMQ still has of it comes twice then",
             now.messages,
             file.display()
@@ -226,7 +239,7 @@ mod tests {
 
     #[test]
     fn where_bindings_are_made_it_is_said_that_a_topic_may_remove_them() {
-        let binding = NewBinding { exchange: "orders".into(), queue: "paid".into(), routing_key: "k".into() };
+        let binding = NewBinding { exchange: "orders".into(), destination: "paid".into(), ..NewBinding::default() };
         let mut bound = Plan { bindings: vec![binding], ..Plan::default() };
         assert!(left(&bound).contains("`routingKeys`"));
         bound.leave("queue", "q", "exclusive");
@@ -241,10 +254,7 @@ mod tests {
                 name: "life-0".into(),
                 durable: true,
                 arguments: [("x-queue-type".to_owned(), serde_json::Value::from(kind))].into_iter().collect(),
-                has_messages: false,
-                is_quorum: false,
-                mean_bytes: 0,
-                delivery_limit: None,
+                ..NewQueue::default()
             };
             let told = left(&Plan { queues: vec![queue], ..Plan::default() });
             assert_eq!(told.contains("`retention`"), kind == "stream", "{told}");

@@ -1,9 +1,12 @@
-//! What of a virtual host FerryMQ keeps elsewhere, or has not: policies, users, permissions, its bounds.
+//! Plans what AMQP cannot declare: the settings of the virtual host, policies, and users.
 
+use ferrymq_admin_api::{Policy, QueueType, VirtualHost};
 use serde_json::Value;
 
 use super::{definitions::Definitions, plan::Plan};
+use crate::{ctl::policies, table::pairs};
 
+const NEEDS_ADMIN: &str = "give --with-admin, or write it into spec.virtualHosts";
 const HIDDEN: &str = "not seen: only an administrator may (rabbitmqctl set_user_tags USER administrator)";
 
 /// Warns where a virtual host goes into one of another name, as others may go there too: nothing in FerryMQ tells whose a
@@ -14,21 +17,62 @@ pub(super) fn leave_virtual_host(from: &str, to: &str, plan: &mut Plan) -> Optio
     }
     let why = format!(
         "virtual host '{from}' goes into '{to}', and is not kept apart from others that go there: queues and exchanges of \
-         one name become one, and permissions such as '.*' reach those of all. Give each virtual host a cluster of its \
-         own, or see that no names are the same and narrow the permissions"
+         one name become one, and permissions such as '.*' reach those of all. Give it a virtual host of its own in \
+         --to, or see that no names are the same and narrow the permissions"
     );
     plan.leave("vhost", from, why.as_str());
     Some(why)
 }
 
-/// Names all policies, whichever queues are chosen: RabbitMQ tells what they give a queue only with its statistics, and
-/// they are for exchanges too.
-pub(super) fn leave_policies(definitions: &Definitions, plan: &mut Plan) {
-    for (policies, which) in [(&definitions.policies, "one"), (&definitions.operator_policies, "operator policy")] {
-        for policy in policies.iter().flatten() {
-            let definition = Value::Object(policy.definition.clone());
-            let why = format!("FerryMQ has no policies; this {which} gives '{}' {definition}", policy.pattern);
-            plan.leave("policy", &policy.name, why);
+/// Plans the settings of the virtual host, which is `host` in FerryMQ.
+pub(super) fn plan_host(definitions: &Definitions, host: &str, with_admin: bool, plan: &mut Plan) {
+    if definitions.host_limits.is_none() {
+        plan.leave("limits", "", HIDDEN);
+    }
+    let limit = |key| definitions.host_limits.iter().flatten().find_map(|limits| limits.get(key));
+    let wanted = VirtualHost {
+        name: host.to_owned(),
+        default_queue_type: (definitions.default_queue_type.as_deref() == Some("quorum")).then_some(QueueType::Quorum),
+        max_connections: limit("max-connections"),
+        max_queues: limit("max-queues"),
+    };
+    match settings(&wanted) {
+        none if none.is_empty() => {}
+        _ if with_admin => plan.host = Some(wanted),
+        settings => plan.leave("vhost", host, format!("{NEEDS_ADMIN}: {settings}")),
+    }
+}
+
+/// Returns those settings of a virtual host that are set.
+pub(super) fn settings(host: &VirtualHost) -> String {
+    let all = [
+        host.default_queue_type.map(|kind| ("defaultQueueType", kind.as_str().to_owned())),
+        host.max_connections.map(|most| ("maxConnections", most.to_string())),
+        host.max_queues.map(|most| ("maxQueues", most.to_string())),
+    ];
+    pairs(all.into_iter().flatten())
+}
+
+/// Plans all policies, whichever queues are chosen. One of which no key is left is kept too: it may shield queues from another.
+pub(super) fn plan_policies(definitions: &Definitions, with_admin: bool, plan: &mut Plan) {
+    for (all, operator) in [(&definitions.policies, false), (&definitions.operator_policies, true)] {
+        for given in all.iter().flatten() {
+            let (name, pattern) = (given.name.clone(), given.pattern.clone());
+            let gives = format!("it gives '{pattern}' {}", Value::Object(given.definition.clone()));
+            let Ok(apply_to) = policies::apply_to(&given.apply_to) else {
+                plan.leave("policy", &name, format!("no policy applies to {} in FerryMQ; {gives}", given.apply_to));
+                continue;
+            };
+            if !with_admin {
+                plan.leave("policy", &name, format!("{NEEDS_ADMIN}: {gives}"));
+                continue;
+            }
+            let priority = given.priority.clamp(i32::MIN.into(), i32::MAX.into()) as i32;
+            let mut policy = Policy { name, operator, pattern, apply_to, priority, ..Policy::default() };
+            for why in policies::define(&mut policy, &given.definition) {
+                plan.leave("policy", &policy.name, format!("{why}; the policy is made without"));
+            }
+            plan.policies.push(policy);
         }
     }
     if definitions.policies.is_none() {
@@ -38,43 +82,47 @@ pub(super) fn leave_policies(definitions: &Definitions, plan: &mut Plan) {
     }
 }
 
-/// Says of each user what becomes of it.
-pub(super) fn leave_users(definitions: &Definitions, plan: &mut Plan) {
-    match (&definitions.users, &definitions.permissions) {
-        (Some(users), Some(permissions)) => {
-            for permission in permissions {
-                let Some(user) = users.iter().find(|user| user.name == permission.user) else { continue };
-                let why = format!(
-                    "write a User with `permissions: [{{configure: {}, write: {}, read: {}}}]`; it gets a password of its own",
-                    quoted(&permission.configure),
-                    quoted(&permission.write),
-                    quoted(&permission.read)
-                );
-                plan.leave("user", &user.name, why);
-                warn_of_topic_permissions(&user.name, definitions, plan);
-            }
+/// Says for each user what its `User` is to have, for the virtual host `host` of FerryMQ. Passwords cannot be carried over.
+pub(super) fn leave_users(definitions: &Definitions, host: &str, plan: &mut Plan) {
+    let (Some(users), Some(permissions)) = (&definitions.users, &definitions.permissions) else {
+        return plan.leave("users", "", HIDDEN);
+    };
+    let host = if host == "/" { String::new() } else { format!("virtualHost: {}, ", quoted(host)) };
+    for it in permissions.iter().filter(|it| users.iter().any(|user| user.name == it.user)) {
+        let [configure, write, read] = [&it.configure, &it.write, &it.read].map(|text| quoted(text));
+        let why = format!(
+            "write a User with `permissions: [{{{host}configure: {configure}, write: {write}, read: {read}}}]`{}; it gets a \
+             password of its own",
+            restrictions(definitions, &it.user, &host)
+        );
+        plan.leave("user", &it.user, why);
+        if definitions.topic_permissions.is_none() {
+            let why = "its topic permissions were not seen, so look whether that User may do more \
+                       (rabbitmqctl list_topic_permissions -p VHOST)";
+            plan.leave("user", &it.user, why);
         }
-        _ => plan.leave("users", "", HIDDEN),
     }
 }
 
-/// Says where the `User` that is advised may do more than this user does in RabbitMQ.
-fn warn_of_topic_permissions(user: &str, definitions: &Definitions, plan: &mut Plan) {
-    let Some(all) = &definitions.topic_permissions else {
-        let why = "its topic permissions were not seen; FerryMQ has none, so look whether that User may do more \
-                   (rabbitmqctl list_topic_permissions -p VHOST)";
-        return plan.leave("user", user, why);
-    };
-    for permission in all.iter().filter(|permission| permission.user == user) {
-        let why = format!(
-            "that User may do more: FerryMQ has no topic permissions, and one keeps it to the keys {{write: {}, read: {}}} of \
-             exchange {}. Leave that exchange out of its `write` and `read`, or it publishes and binds with any key",
-            quoted(&permission.write),
-            quoted(&permission.read),
-            quoted(&permission.exchange)
-        );
-        plan.leave("user", user, why);
+/// Returns the further fields of a `User`, each after a comma.
+fn restrictions(definitions: &Definitions, user: &str, host: &str) -> String {
+    let topics = definitions.topic_permissions.iter().flatten().filter(|it| it.user == user).map(|it| {
+        let [exchange, write, read] = [&it.exchange, &it.write, &it.read].map(|text| quoted(text));
+        format!("{{{host}exchange: {exchange}, write: {write}, read: {read}}}")
+    });
+    let limits = definitions.user_limits.iter().flatten().find(|it| it.user == user);
+    let limits = [("maxConnections", "max-connections"), ("maxChannels", "max-channels")]
+        .into_iter()
+        .filter_map(|(field, key)| Some(format!("{field}: {}", limits?.get(key)?)));
+    let (topics, limits) = (topics.collect::<Vec<_>>().join(", "), limits.collect::<Vec<_>>().join(", "));
+    let mut fields = String::new();
+    if !topics.is_empty() {
+        fields.push_str(&format!(", `topicPermissions: [{topics}]`"));
     }
+    if !limits.is_empty() {
+        fields.push_str(&format!(", `limits: {{{limits}}}`"));
+    }
+    fields
 }
 
 /// A text as it is written in YAML.
@@ -103,7 +151,7 @@ mod tests {
                 .unwrap();
         let all = Definitions { users, permissions, ..Definitions::default() };
         let mut plan = Plan::default();
-        leave_users(&all, &mut plan);
+        leave_users(&all, "/", &mut plan);
         assert!(plan.left[0].why.contains("{configure: '', write: '^o''k$', read: '.*'}"), "{plan:?}");
     }
 
@@ -116,19 +164,32 @@ mod tests {
             users: serde_json::from_str(r#"[{"name":"tenant"},{"name":"billing"}]"#).unwrap(),
             permissions: serde_json::from_str(permissions).unwrap(),
             topic_permissions: serde_json::from_str(topic_permissions).unwrap(),
+            user_limits: serde_json::from_str(r#"[{"user":"tenant","value":{"max-channels":4}}]"#).unwrap(),
             ..Definitions::default()
         };
         let mut plan = Plan::default();
-        leave_users(&all, &mut plan);
+        leave_users(&all, "shop", &mut plan);
         plan
     }
 
     #[test]
-    fn a_topic_permission_is_warned_of_beside_its_user() {
+    fn topic_permissions_and_limits_are_written_as_fields_of_their_user() {
         let plan = said_with(r#"[{"user":"tenant","vhost":"/","exchange":"events","write":"^a","read":"^b"}]"#);
-        let names: Vec<_> = plan.left.iter().map(|left| left.name.as_str()).collect();
-        assert_eq!(names, ["tenant", "tenant", "billing"]);
-        assert!(plan.left[1].why.contains("{write: '^a', read: '^b'} of exchange 'events'"), "{plan:?}");
+        let fields =
+            "[{virtualHost: 'shop', exchange: 'events', write: '^a', read: '^b'}]`, `limits: {maxChannels: 4}`";
+        assert!(plan.left[0].why.contains(fields) && !plan.left[1].why.contains("`, `"), "{plan:?}");
+    }
+
+    #[test]
+    fn a_policy_needs_the_admin_api_and_what_was_not_seen_is_not_taken_for_none() {
+        let policies = r#"[{"name":"cap","pattern":"^q","definition":{"max-length":9,"ha-mode":"all"}}]"#;
+        let all = Definitions { policies: serde_json::from_str(policies).unwrap(), ..Definitions::default() };
+        for (with_admin, said, length) in [(false, "--with-admin", None), (true, "'ha-mode'", Some(9))] {
+            let mut plan = Plan::default();
+            plan_policies(&all, with_admin, &mut plan);
+            assert_eq!(plan.policies.first().and_then(|policy| policy.attributes.max_length), length);
+            assert!(plan.left[0].why.contains(said) && plan.left[1].why.contains("not seen"), "{plan:?}");
+        }
     }
 
     #[test]

@@ -69,6 +69,12 @@ pub(super) struct Reached {
     /// Messages that came marked as handed out before, and were not counted in `doubled` for that.
     #[serde(default)]
     pub(super) redelivered: u64,
+    /// Some of what was published can expire in FerryMQ.
+    #[serde(default)]
+    pub(super) may_expire: bool,
+    /// Readings of the queue in FerryMQ that broke off. Each counts towards its delivery limit there.
+    #[serde(default)]
+    pub(super) broken_walks: u64,
 }
 
 /// What is under way, and in doubt where this is found by the next run.
@@ -190,6 +196,8 @@ impl Reached {
             without: Without::default(),
             deliveries: 0,
             redelivered: 0,
+            may_expire: false,
+            broken_walks: 0,
         }
     }
 

@@ -1,13 +1,17 @@
 //! Reads what FerryMQ has of a queue, and gives it back.
 
 use super::{
-    ImportError, digest::Digest, link::Link, message::Message, reader::Reader, state::Reached, window::Window,
-    writer::may_be_imported,
+    Errand, ImportError, digest::Digest, link::Link, message::Message, reader::Reader, rules::Rules, state::Reached,
+    window::Window, writer::may_be_imported,
 };
 
 /// Why fewer messages are read than a queue has.
 pub(super) const CUT_SHORT: &str = "FerryMQ hands out only as many messages that are not acknowledged as it has memory for: one \
                                     for each 2 KiB of spec.config.memoryHighWater, and fewer while memory is short";
+
+/// Why a queue is not read at all.
+pub(super) const NOT_READ: &str =
+    "is not read, as a lost connection could take its messages beyond their delivery limit";
 
 /// What was found behind the messages that were there before.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,18 +32,24 @@ impl Found {
 }
 
 /// Reads the messages of a queue, `most_behind` of which are told one by one. As none is settled, FerryMQ may hand out only
-/// the first ones of a deep queue: [`Found::messages`] says how many.
+/// the first ones of a deep queue: [`Found::messages`] says how many. Returns nothing where it is [`NOT_READ`].
 ///
 /// # Errors
 ///
 /// Where the connection is lost, or reading is refused.
 pub(super) async fn walk(
+    errand: &Errand,
     link: &Link,
-    reached: &Reached,
-    user: &str,
-    mut window: Window,
+    reached: &mut Reached,
+    rules: &Rules,
     most_behind: u64,
-) -> Result<Found, ImportError> {
+) -> Result<Option<Found>, ImportError> {
+    if rules.delivery_limit.is_some_and(|limit| reached.broken_walks >= limit.div_ceil(2)) {
+        return Ok(None);
+    }
+    reached.broken_walks += 1;
+    errand.folder.write(reached, true)?;
+    let mut window = Window::new(errand.window, 0);
     let mut reader = Reader::new(link, &reached.queue).await?;
     let mut found = Found { messages: 0, digest: Digest::default(), behind: Vec::new() };
     let end = reached.there_before + reached.moved;
@@ -52,7 +62,7 @@ pub(super) async fn walk(
         }
         let (count, mut bytes) = (slice.len(), 0);
         for delivery in slice {
-            let message = Message::new(delivery, user);
+            let message = Message::new(delivery, errand.user(), true);
             bytes += message.bytes();
             // Its digest does not tell: a program may publish the same bytes again.
             let is_ours = may_be_imported(&message, &reached.queue);
@@ -66,5 +76,7 @@ pub(super) async fn walk(
         window.learn(count, bytes);
     }
     reader.give_back().await;
-    Ok(found)
+    reached.broken_walks -= 1;
+    errand.folder.write(reached, false)?;
+    Ok(Some(found))
 }

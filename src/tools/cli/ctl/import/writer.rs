@@ -6,7 +6,12 @@ use lapin::{
     types::{FieldTable, ShortString},
 };
 
-use super::{ImportError, digest::Digest, link::Link, message::Message};
+use super::{
+    ImportError,
+    digest::Digest,
+    link::{Count, Link},
+    message::Message,
+};
 
 /// A queue that is written.
 pub(super) struct Writer<'a> {
@@ -25,6 +30,12 @@ impl<'a> Writer<'a> {
         let selected = channel.confirm_select(ConfirmSelectOptions::default()).await;
         selected.map_err(|error| link.fault("publisher confirms", &error))?;
         Ok(Self { link, channel, queue, has_carrier: false })
+    }
+
+    /// Returns what the queue has now.
+    pub(super) async fn count(&self) -> Result<Count, ImportError> {
+        let counted = tokio::time::timeout(self.link.patience, self.link.count(&self.channel, self.queue)).await;
+        counted.unwrap_or_else(|_| Err(self.silent()))
     }
 
     /// Publishes messages in their order, and waits until all are confirmed.
@@ -90,7 +101,7 @@ impl<'a> Writer<'a> {
                 self.queue,
                 carrier_of(self.queue)
             ))),
-            Ok(Confirmation::Nack(_)) => Err(lost("it could not store a message")),
+            Ok(Confirmation::Nack(_)) => Err(lost("it could not store a message, or the queue is full")),
             Ok(Confirmation::NotRequested) => Err(lost("it was not asked for confirms")),
             Err(error) => Err(self.fault(&error)),
         }

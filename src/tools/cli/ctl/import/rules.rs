@@ -1,0 +1,131 @@
+//! Decides what may be published to a queue whose rules in FerryMQ remove messages. Pure.
+//!
+//! A time to live begins anew in FerryMQ, so with the same rules no message goes earlier than it would have in RabbitMQ.
+
+use ferrymq_admin_api::Attributes;
+use serde_json::Value;
+
+use super::{definitions::USUAL_DELIVERY_LIMIT, plan::NewQueue};
+
+/// The rules of a queue in FerryMQ, as far as they are known.
+#[derive(Debug)]
+pub(super) struct Rules {
+    attributes: Attributes,
+    /// What expires fares as it would in RabbitMQ. Otherwise messages are moved without their `expiration`.
+    pub(super) keeps_expiration: bool,
+    /// The failed deliveries that a message survives.
+    pub(super) delivery_limit: Option<u64>,
+}
+
+/// A number of messages, and the bytes of their bodies.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Amount {
+    pub(super) messages: u64,
+    pub(super) bytes: u64,
+}
+
+impl Rules {
+    /// Takes what the admin API says is `in_force`. Without that it assumes the worse: that the limits of RabbitMQ's policies
+    /// were set in FerryMQ too, and their dead-letter exchange was not.
+    pub(super) fn new(queue: &NewQueue, in_force: Option<Attributes>) -> Self {
+        let delivery_limit = match &in_force {
+            Some(attributes) => attributes.delivery_limit.and_then(|limit| u64::try_from(limit).ok()),
+            None => queue.delivery_limit.into_iter().chain(queue.is_quorum.then_some(USUAL_DELIVERY_LIMIT)).min(),
+        };
+        let attributes = in_force.unwrap_or_else(|| Attributes {
+            dead_letter_exchange: queue
+                .arguments
+                .get("x-dead-letter-exchange")
+                .and_then(Value::as_str)
+                .map(str::to_owned),
+            ..queue.in_rabbitmq.clone()
+        });
+        let before = &queue.in_rabbitmq.dead_letter_exchange;
+        let is_same_route = *before == attributes.dead_letter_exchange && !queue.lacks_dead_letter_route;
+        Self { attributes, keeps_expiration: before.is_none() || is_same_route, delivery_limit }
+    }
+
+    pub(super) fn has_ttl(&self) -> bool {
+        self.attributes.message_ttl.is_some()
+    }
+
+    /// Checks that time removes no message that RabbitMQ would keep or pass on.
+    pub(super) fn check_times(&self, in_rabbitmq: &Attributes) -> Result<(), &'static str> {
+        let is_shorter = |here: Option<u64>, there: Option<u64>| here.unwrap_or(u64::MAX) < there.unwrap_or(u64::MAX);
+        if is_shorter(self.attributes.message_ttl, in_rabbitmq.message_ttl)
+            || is_shorter(self.attributes.expires, in_rabbitmq.expires)
+        {
+            return Err(
+                "a Topic or a policy gives it a shorter messageTtl or expires than it has in RabbitMQ; take that out \
+                        until the backlog is consumed",
+            );
+        }
+        if self.has_ttl() && !self.keeps_expiration {
+            return Err(
+                "they expire, and their dead letters would not go where they go in RabbitMQ, as a policy, an exchange \
+                        or a queue on that way is not carried over; give --with-admin for policies, or let them expire there",
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns how many more messages fit into the queue, which has so many that are `ready`.
+    pub(super) fn room(&self, ready: u64) -> u64 {
+        self.attributes.max_length.map_or(u64::MAX, |most| most.saturating_sub(ready))
+    }
+
+    /// Checks that `more` fits. AMQP counts no bytes, so those of a queue are known only while it has no more than the import
+    /// has published since it was empty, which is `ours`.
+    pub(super) fn check_length(&self, ready: u64, ours: Amount, more: Amount) -> Result<(), &'static str> {
+        if more.messages > self.room(ready) {
+            return Err("it has reached its maximum length; let its consumers make room");
+        }
+        if self
+            .attributes
+            .max_length_bytes
+            .is_some_and(|most| ready > ours.messages || ours.bytes.saturating_add(more.bytes) > most)
+        {
+            return Err(
+                "it may exceed its maximum length in bytes; let its consumers empty it, or lower --window if it is empty",
+            );
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attributes(json: &str) -> Attributes {
+        serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn nothing_expires_earlier_than_in_rabbitmq_or_without_its_dead_letters() {
+        let (brief, retry) = (r#"{"messageTtl":5}"#, r#"{"messageTtl":5,"deadLetterExchange":"work"}"#);
+        for (in_rabbitmq, in_force, is_moved, keeps_expiration) in [
+            (brief, None, true, true),
+            ("{}", Some(brief), false, true),
+            (r#"{"expires":9}"#, Some(r#"{"expires":8}"#), false, true),
+            (retry, Some(retry), true, true),
+            (retry, Some(brief), false, false),
+            (retry, None, false, false),
+            (retry, Some("{}"), true, false),
+        ] {
+            let queue = NewQueue { in_rabbitmq: attributes(in_rabbitmq), ..NewQueue::default() };
+            let rules = Rules::new(&queue, in_force.map(attributes));
+            let found = (rules.check_times(&queue.in_rabbitmq).is_ok(), rules.keeps_expiration);
+            assert_eq!(found, (is_moved, keeps_expiration), "{in_rabbitmq}, {in_force:?}");
+        }
+    }
+
+    #[test]
+    fn a_queue_is_filled_to_its_limits_and_no_further() {
+        let rules = Rules::new(&NewQueue::default(), Some(attributes(r#"{"maxLength":5,"maxLengthBytes":50}"#)));
+        let ours = Amount { messages: 3, bytes: 30 };
+        let fits = |ready, messages, bytes| rules.check_length(ready, ours, Amount { messages, bytes }).is_ok();
+        assert!(fits(3, 2, 20) && !fits(3, 3, 20) && !fits(3, 2, 21));
+        assert!(!fits(4, 1, 1), "the size of somebody else's message is not known");
+    }
+}
