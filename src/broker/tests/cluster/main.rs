@@ -37,6 +37,7 @@ mod draining;
 mod forwarding;
 mod lanes;
 mod levels;
+mod limits;
 mod links;
 mod logs;
 mod nodes;
