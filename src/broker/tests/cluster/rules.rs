@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use ferrymq_broker::{ApplyTo, Formation, Policy, PolicyKind};
 use ferrymq_core::{
     Annotations, Confirmation, Delivery, Event, Message, Order, Overflow, QueueAttributes, QueueDeclaration, QueueType,
     Refusal, RoutingKey, Session as _, Settlement, Tag,
 };
 
-use crate::{Client, Cluster, bodies, in_time, message, queue};
+use crate::{Archives, Client, Cluster, SEGMENT_BYTES, bodies, in_time, message, queue};
 
 async fn declare(client: &Client, name: &str, set: impl FnOnce(&mut QueueAttributes)) {
     let mut declaration: QueueDeclaration = queue(name);
@@ -72,6 +73,12 @@ async fn until_stored(cluster: &Cluster, messages: u64) {
     crate::until("messages are removed", || stored() == messages).await;
 }
 
+/// Returns the ordinal of a shard's leader.
+async fn leader_of(cluster: &Cluster, shard: u32) -> usize {
+    let view = cluster.healthy_view().await;
+    view.shards.iter().find(|it| it.id == shard).unwrap().leader.unwrap() as usize - 1
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn messages_expire_by_their_own_time_to_live_and_by_that_of_their_queue_but_not_while_they_are_held() {
     in_time(async {
@@ -98,7 +105,10 @@ async fn messages_expire_by_their_own_time_to_live_and_by_that_of_their_queue_bu
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_queue_drops_its_head_or_nacks_just_what_it_refuses_also_beside_other_queues() {
     in_time(async {
-        let cluster = Cluster::of(3).await;
+        // With one mirror the leader stays: its successor would decide anew what is dropped.
+        let cluster = Cluster::unformed(2, SEGMENT_BYTES, Archives::default()).await;
+        cluster.node(0).form(Formation { default_mirrors: 1, ..cluster.formation() }).await.unwrap();
+        cluster.all_serve().await;
         for ordinal in 0..2 {
             let mut client = cluster.client(ordinal).await;
             declare(&client, "drops", |it| it.max_length = Some(2)).await;
@@ -166,8 +176,7 @@ async fn an_idle_active_consumer_stays_active_under_a_new_leader_and_the_next_ta
         let id = scout.receive(1).await[0].id;
         assert_eq!(scout.session.consumer_timeout(id), Some(Duration::from_secs(30 * 60)));
         drop(scout);
-        let view = cluster.healthy_view().await;
-        let leader = view.shards.iter().find(|shard| shard.id == id.shard).unwrap().leader.unwrap() as usize - 1;
+        let leader = leader_of(&cluster, id.shard).await;
 
         let mut active = cluster.client((leader + 1) % 3).await;
         let mut next = cluster.client((leader + 2) % 3).await;
@@ -205,6 +214,64 @@ async fn a_queue_expires_with_its_messages_unless_it_has_a_consumer() {
         client.session.cancel(consumer).await;
         until_stored(&cluster, 0).await;
         client.declare("used").await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn exactly_the_acked_messages_are_stored_while_the_leader_of_a_full_queue_stops() {
+    in_time(async {
+        let mut cluster = Cluster::of(3).await;
+        let mut scout = cluster.client(0).await;
+        declare(&scout, "q", |it| (it.max_length_bytes, it.overflow) = (Some(1000), Some(Overflow::RejectPublish)))
+            .await;
+        scout.publish("q", "first").await;
+        let first = get(&scout, "q").await.unwrap();
+        scout.session.settle(&[first.id], Settlement::Accept);
+        assert_eq!(scout.messages("q").await, Ok(0));
+        drop(scout);
+        let leader = leader_of(&cluster, first.id.shard).await;
+
+        let mut client = cluster.client((leader + 1) % 3).await;
+        let (small, too_large): (Vec<String>, _) =
+            ((0..30).map(|number| number.to_string()).collect(), "x".repeat(1001));
+        let publishing = async {
+            for body in &small {
+                let three = [&too_large, body, &too_large].map(|body| message("q", body));
+                assert_eq!(publish(&mut client, three).await, [false, true, false]);
+            }
+        };
+        tokio::join!(publishing, cluster.stop(leader));
+        assert_eq!(get_all(&client, "q").await, small);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_policy_acts_on_a_queue_that_nobody_uses_and_ends_before_the_next_publish() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let mut client = cluster.client(0).await;
+        client.declare("q").await;
+        publish(&mut client, ["a", "b", "c"].map(|body| message("q", body))).await;
+        for length in [2, 1] {
+            let policy = Policy {
+                virtual_host: "/".into(),
+                kind: PolicyKind::Regular,
+                name: "cap".into(),
+                pattern: String::new(),
+                apply_to: ApplyTo::Queues,
+                priority: 0,
+                attributes: QueueAttributes { max_length: Some(length), ..QueueAttributes::default() },
+                alternate_exchange: None,
+            };
+            cluster.node(0).put_policy(policy).await.unwrap();
+            until_stored(&cluster, length).await;
+        }
+        publish(&mut client, [message("q", "d")]).await;
+        cluster.node(0).remove_policy("/".into(), PolicyKind::Regular, "cap".into()).await.unwrap();
+        publish(&mut client, [message("q", "e")]).await;
+        assert_eq!(get_all(&client, "q").await, ["d", "e"]);
     })
     .await;
 }
