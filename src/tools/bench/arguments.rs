@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use ferrymq_amqp::codec::{Table, Value};
 
 use crate::{error::BenchError, uri::Uri};
 
@@ -40,9 +41,12 @@ pub(crate) struct Common {
     /// What the names of the queues begin with
     #[arg(long, value_name = "TEXT", default_value = "bench-")]
     pub(crate) queue_prefix: String,
-    /// The argument x-queue-type of the queues; without it they are declared without arguments
+    /// The argument x-queue-type of the queues; without it they are declared without one
     #[arg(long, value_name = "TYPE")]
     pub(crate) queue_type: Option<QueueType>,
+    /// Another argument of the queues, such as x-message-ttl=60000; a number, true, false or text. May be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = queue_argument)]
+    queue_argument: Vec<(String, Value)>,
     /// Delete the queues at the end
     #[arg(long)]
     pub(crate) delete: bool,
@@ -52,6 +56,25 @@ pub(crate) struct Common {
     /// Print no progress
     #[arg(long)]
     pub(crate) quiet: bool,
+}
+
+impl Common {
+    /// Returns the arguments that the queues are declared with.
+    pub(crate) fn queue_arguments(&self) -> Table {
+        let all =
+            Table(self.queue_argument.iter().map(|(name, value)| (name.as_str().into(), value.clone())).collect());
+        match self.queue_type {
+            Some(kind) => all.with("x-queue-type", kind.name()),
+            None => all,
+        }
+    }
+}
+
+fn queue_argument(typed: &str) -> Result<(String, Value), &'static str> {
+    let parts = typed.split_once('=').filter(|(name, _)| (1..=255).contains(&name.len()));
+    let (name, text) = parts.ok_or("write NAME=VALUE, with a name of 1 to 255 bytes")?;
+    let value = text.parse().map(Value::I64).or_else(|_| text.parse().map(Value::Boolean));
+    Ok((name.to_owned(), value.unwrap_or_else(|_| text.into())))
 }
 
 /// A kind of queue of RabbitMQ's.
@@ -114,6 +137,19 @@ pub(crate) struct Load {
     /// Publish so many messages in all, and end when they are confirmed and received
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) messages: Option<u64>,
+    /// Give the messages the priorities 0 to N - 1 in turns; a classic queue needs --queue-argument x-max-priority=N too
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    pub(crate) priorities: Option<u8>,
+    /// Publish to further queues, of length 0, so that each message reaches its queue as a dead letter
+    #[arg(long, conflicts_with = "delay")]
+    pub(crate) dead_letter: bool,
+    /// Publish to a delayed exchange: all --messages are due within one second, so many seconds after the start. The latency
+    /// from end to end counts from when a message is due
+    #[arg(long, value_name = "SECONDS", requires = "messages")]
+    pub(crate) delay: Option<u16>,
+    /// Publish in transactions of so many messages; the answer to the commit counts as their confirm
+    #[arg(long, value_name = "N", conflicts_with_all = ["confirms", "rate"], value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) transaction: Option<u32>,
     /// Declare nothing: the queues are there
     #[arg(long)]
     pub(crate) no_declare: bool,

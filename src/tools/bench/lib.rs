@@ -15,6 +15,7 @@
 //! | `load.rs`, `shared.rs` | a load under way: its phases, and what its connections share |
 //! | `publisher.rs`, `consumer.rs` | a connection that publishes, one that consumes |
 //! | `queues.rs` | declaring and deleting many queues |
+//! | `delays.rs` | delayed messages: their exchange, and when each is due |
 //! | `link.rs`, `input.rs`, `scan.rs` | a client's connection; what is read; the methods that come by the million |
 //! | `train.rs`, `noise.rs` | publishes in a row, whose bodies are written once; or each anew, where they are to differ |
 //! | `schedule.rs`, `metronome.rs` | when messages are due; who tells publishers so |
@@ -33,6 +34,7 @@
 
 mod arguments;
 mod consumer;
+mod delays;
 mod error;
 mod input;
 mod link;

@@ -48,13 +48,13 @@ pub(crate) struct Running<'a> {
 }
 
 impl<'a> Running<'a> {
-    pub(crate) fn new(arguments: &'a Load, names: &[String]) -> Self {
+    pub(crate) fn new(arguments: &'a Load, published_to: &[String], consumed: &[String]) -> Self {
         let shared = Arc::new(Shared::new(arguments.common.uri.clone()));
         let (mut publishers, mut consumers) = (JoinSet::new(), JoinSet::new());
         for number in 0..arguments.consumers {
             let orders = consumer::Orders {
                 connection: (arguments.publishers + number) as usize,
-                queues: queues::share(names, number, arguments.consumers),
+                queues: queues::share(consumed, number, arguments.consumers),
                 prefetch: arguments.prefetch,
                 ack_every: arguments.ack_every,
             };
@@ -62,8 +62,8 @@ impl<'a> Running<'a> {
         }
         let count = arguments.publishers;
         let due: Vec<Arc<Notify>> = (0..count).map(|_| Arc::default()).collect();
-        let Load { size, transient, varied, .. } = *arguments;
-        let shape = Shape { size: size as usize, persistent: !transient, varied, mark: shared.mark };
+        let Load { size, transient, varied, priorities, delay, .. } = *arguments;
+        let shape = Shape { size: size as usize, persistent: !transient, varied, priorities, delay, mark: shared.mark };
         for (number, due) in (0..count).zip(&due) {
             let share = |messages: u64| {
                 messages / u64::from(count) + u64::from(u64::from(number) < messages % u64::from(count))
@@ -71,9 +71,10 @@ impl<'a> Running<'a> {
             let orders = publisher::Orders {
                 number,
                 publishers: count,
-                queues: queues::share(names, number, count),
+                queues: queues::share(published_to, number, count),
                 shape,
-                confirms: arguments.confirms,
+                confirms: arguments.transaction.unwrap_or(arguments.confirms),
+                is_transactional: arguments.transaction.is_some(),
                 rate: arguments.rate,
                 messages: arguments.messages.map(share),
                 due: Arc::clone(due),
@@ -151,7 +152,8 @@ impl<'a> Running<'a> {
                 () = self.shared.all_received.notified() => return Ok(()),
                 _ = ticks.tick() => {
                     let counts = self.tell(&mut progress, output)?;
-                    let waits = self.arguments.messages.is_some() && self.publishers.is_empty();
+                    let is_due = began.elapsed().as_secs() >= u64::from(self.arguments.delay.unwrap_or(0));
+                    let waits = is_due && self.arguments.messages.is_some() && self.publishers.is_empty();
                     if waits && self.is_over(stalled.seconds(counts.received), counts)? {
                         return Ok(());
                     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ferrymq_amqp::codec::{ConfirmSelect, FrameKind, MINIMUM_FRAME_BYTES, Method};
+use ferrymq_amqp::codec::{ConfirmSelect, FrameKind, MINIMUM_FRAME_BYTES, Method, TxCommit, TxSelect};
 use tokio::{
     io::Interest,
     sync::{Notify, watch},
@@ -10,8 +10,9 @@ use tokio::{
 };
 
 use crate::{
+    delays,
     error::{BenchError, Broken},
-    link::{Link, Notice, notice},
+    link::{CHANNEL, Link, Notice, notice},
     scan,
     schedule::Schedule,
     shared::{Attempts, Phase, Shared},
@@ -30,6 +31,8 @@ pub(crate) struct Orders {
     pub(crate) shape: Shape,
     /// Publishes that may wait for their confirm; 0: none are asked for.
     pub(crate) confirms: u32,
+    /// These make one transaction, whose commit confirms them.
+    pub(crate) is_transactional: bool,
     /// Messages a second of all publishers; 0: any number.
     pub(crate) rate: u32,
     /// Messages to publish; none: any number.
@@ -51,6 +54,8 @@ pub(crate) struct Publisher {
     unconfirmed: Unconfirmed,
     /// Messages that were published, over all connections.
     sent: u64,
+    /// A commit waits for its answer.
+    is_committing: bool,
     /// The broker told us to wait.
     blocked: bool,
     /// Since when confirms are waited for and none came.
@@ -66,6 +71,7 @@ impl Publisher {
             train: Train::new(orders.shape, &orders.queues[0], MINIMUM_FRAME_BYTES),
             unconfirmed: Unconfirmed::new(orders.confirms as usize),
             sent: 0,
+            is_committing: false,
             blocked: false,
             waits_since: None,
             orders,
@@ -131,8 +137,11 @@ impl Publisher {
         if !self.has_confirms() {
             return Ok(());
         }
-        match link.ask(ConfirmSelect::default()).await? {
-            Method::ConfirmSelectOk(_) => Ok(()),
+        self.is_committing = false;
+        let select: Method =
+            if self.orders.is_transactional { TxSelect {}.into() } else { ConfirmSelect::default().into() };
+        match link.ask(select).await? {
+            Method::ConfirmSelectOk(_) | Method::TxSelectOk(_) => Ok(()),
             other => Err(Broken::Unexpected(other.name())),
         }
     }
@@ -145,6 +154,7 @@ impl Publisher {
                 self.take(link)?;
             }
             self.fill(link, phase);
+            self.commit(link, phase);
             let wrote = self.write(link)?;
             let written = self.train.pending().is_empty() && link.output.is_empty();
             if written && (phase.is_over() || self.is_done(phase)) {
@@ -204,6 +214,7 @@ impl Publisher {
         }
         // A publish that was refused ends no pause.
         if confirmed {
+            self.is_committing = false;
             if let Some(since) = self.waits_since {
                 measures.paused(now.saturating_sub(since));
             }
@@ -238,7 +249,10 @@ impl Publisher {
             }
             let turn = self.sent % self.orders.queues.len() as u64;
             let Some(queue) = self.orders.queues.get(turn as usize) else { break };
-            self.train.put(queue, stamp);
+            match self.orders.shape.delay.zip(self.orders.messages) {
+                Some((seconds, all)) => self.train.put_delayed(queue, delays::due(start, seconds, self.sent, all), now),
+                None => self.train.put(queue, stamp),
+            }
             if self.has_confirms() {
                 self.unconfirmed.push(stamp);
             }
@@ -250,6 +264,15 @@ impl Publisher {
                 self.waits_since.get_or_insert(now);
             }
             self.shared.measures().counts.published += count;
+        }
+    }
+
+    /// Commits a transaction once it is full, or nothing more is to be published.
+    fn commit(&mut self, link: &mut Link, phase: Phase) {
+        let is_open = self.orders.is_transactional && !self.is_committing && self.unconfirmed.count() > 0;
+        if is_open && (self.unconfirmed.room() == 0 || self.left() == 0 || phase.stop().is_some()) {
+            link.put(CHANNEL, TxCommit {});
+            self.is_committing = true;
         }
     }
 

@@ -9,14 +9,14 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_amqp::codec::{Method, QueueDeclare, QueueDelete, Table};
+use ferrymq_amqp::codec::{Method, QueueBind, QueueDeclare, QueueDelete, Table, Value};
 use tokio::{
     task::JoinSet,
     time::{Instant, interval_at},
 };
 
 use crate::{
-    arguments::QueueType,
+    delays,
     error::{BenchError, Broken},
     link::Link,
     measures::Quantiles,
@@ -27,6 +27,9 @@ use crate::{
 const SECOND: Duration = Duration::from_secs(1);
 /// Connections that declare the queues of a load.
 const CONNECTIONS: u32 = 8;
+
+/// What the name of a queue ends with that dead-letters all into another.
+pub(crate) const DYING: &str = ".dying";
 
 /// The names of so many queues, all of the same length.
 pub(crate) fn names(prefix: &str, count: u32) -> Vec<String> {
@@ -45,10 +48,14 @@ pub(crate) fn share(names: &[String], number: u32, count: u32) -> Vec<String> {
 }
 
 /// What is to be done to each of many queues.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum Task {
     /// Make it; nothing where it is there already.
-    Declare(Option<QueueType>),
+    Declare(Table),
+    /// Make it with length 0, and dead letters into the queue of the same name without [`DYING`].
+    DeclareDying,
+    /// Bind it to the delayed exchange by its name.
+    BindDelayed,
     /// See that it is there.
     Find,
     /// Delete it with its messages.
@@ -56,19 +63,29 @@ pub(crate) enum Task {
 }
 
 impl Task {
-    async fn run(self, link: &mut Link, queue: &str) -> Result<(), Broken> {
-        let queue = queue.into();
+    async fn run(&self, link: &mut Link, name: &str) -> Result<(), Broken> {
+        let queue = name.into();
         let method: Method = match self {
-            Self::Declare(kind) => {
-                let arguments =
-                    kind.map_or_else(Table::default, |kind| Table::default().with("x-queue-type", kind.name()));
+            Self::Declare(arguments) => {
+                QueueDeclare { queue, durable: true, arguments: arguments.clone(), ..Default::default() }.into()
+            }
+            Self::DeclareDying => {
+                let arguments = Table::default()
+                    .with("x-max-length", Value::I64(0))
+                    .with("x-dead-letter-exchange", "")
+                    .with("x-dead-letter-routing-key", name.trim_end_matches(DYING));
                 QueueDeclare { queue, durable: true, arguments, ..Default::default() }.into()
+            }
+            Self::BindDelayed => {
+                link.ask(delays::exchange()).await?;
+                QueueBind { queue, exchange: delays::EXCHANGE.into(), routing_key: name.into(), ..Default::default() }
+                    .into()
             }
             Self::Find => QueueDeclare { queue, passive: true, ..Default::default() }.into(),
             Self::Delete => QueueDelete { queue, ..Default::default() }.into(),
         };
         match link.ask(method).await? {
-            Method::QueueDeclareOk(_) | Method::QueueDeleteOk(_) => Ok(()),
+            Method::QueueDeclareOk(_) | Method::QueueBindOk(_) | Method::QueueDeleteOk(_) => Ok(()),
             other => Err(Broken::Unexpected(other.name())),
         }
     }
@@ -126,7 +143,7 @@ impl Work {
                 shared: Arc::clone(&shared),
                 names: Arc::clone(&self.names),
                 next: Arc::clone(&next),
-                task: self.task,
+                task: self.task.clone(),
             };
             workers.spawn(worker.run(number));
         }

@@ -42,10 +42,10 @@ async fn declare(
     output: &mut Output<'_>,
 ) -> Result<(), BenchError> {
     arguments.check()?;
-    let Common { uri, queue_prefix, queue_type, delete, json, .. } = &arguments.common;
+    let Common { uri, queue_prefix, delete, json, .. } = &arguments.common;
     let names = Arc::new(queues::names(queue_prefix, arguments.count));
     let connections = arguments.connections.min(arguments.count);
-    let work = Work { connections, ..Work::new(uri, &names, Task::Declare(*queue_type)) };
+    let work = Work { connections, ..Work::new(uri, &names, Task::Declare(arguments.common.queue_arguments())) };
     let mut before = 0;
     let done = work
         .run_until(stop, |count, p99| {
@@ -79,11 +79,19 @@ async fn load(
     output: &mut Output<'_>,
 ) -> Result<(), BenchError> {
     arguments.check()?;
-    let Common { uri, queue_prefix, queue_type, delete, json, .. } = &arguments.common;
+    let Common { uri, queue_prefix, delete, json, .. } = &arguments.common;
     let names = Arc::new(queues::names(queue_prefix, arguments.queues));
-    let task = if arguments.no_declare { Task::Find } else { Task::Declare(*queue_type) };
+    let task = if arguments.no_declare { Task::Find } else { Task::Declare(arguments.common.queue_arguments()) };
     Work::new(uri, &names, task).run().await?;
-    let mut running = Running::new(arguments, &names);
+    let mut published_to = Arc::clone(&names);
+    if arguments.dead_letter {
+        published_to = Arc::new(names.iter().map(|name| format!("{name}{}", queues::DYING)).collect());
+        Work::new(uri, &published_to, if arguments.no_declare { Task::Find } else { Task::DeclareDying }).run().await?;
+    }
+    if arguments.delay.is_some() && !arguments.no_declare {
+        Work::new(uri, &names, Task::BindDelayed).run().await?;
+    }
+    let mut running = Running::new(arguments, &published_to, &names);
     let mut ended = Ok(());
     if running.open(&mut stop).await? {
         ended = running.go(&mut stop, output).await;
@@ -94,6 +102,9 @@ async fn load(
         }
     }
     if *delete {
+        if arguments.dead_letter {
+            Work::new(uri, &published_to, Task::Delete).run().await?;
+        }
         Work::new(uri, &names, Task::Delete).run().await?;
     }
     ended

@@ -10,6 +10,7 @@ pub(crate) struct Deliver {
 const DELIVER: [u8; 4] = [0, 60, 0, 60];
 const ACK: [u8; 4] = [0, 60, 0, 80];
 const NACK: [u8; 4] = [0, 60, 0, 120];
+const COMMIT_OK: [u8; 4] = [0, 90, 0, 21];
 
 /// Of the payload of a method frame; none where it is another method.
 pub(crate) fn deliver(payload: &[u8]) -> Option<Deliver> {
@@ -35,6 +36,8 @@ pub(crate) fn confirm(payload: &[u8]) -> Option<Confirm> {
     let negative = match *method {
         ACK => false,
         NACK => true,
+        // It confirms all that was published before.
+        COMMIT_OK => return Some(Confirm { tag: 0, multiple: true, negative: false }),
         _ => return None,
     };
     let (tag, rest) = rest.split_first_chunk()?;

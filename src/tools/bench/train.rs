@@ -1,11 +1,11 @@
 //! Publishes, ready to be written: copies of one message in a row, in which only the time and the queue change.
 
-use std::ops::Range;
+use std::{iter::Cycle, ops::Range};
 
 use bytes::{BufMut, BytesMut};
 use ferrymq_amqp::codec::{self, BasicPublish};
 
-use crate::{link::CHANNEL, noise::Noise};
+use crate::{delays, link::CHANNEL, noise::Noise};
 
 /// Bytes that are written at a time, unless a single message has more.
 const BYTES: usize = 64 * 1024;
@@ -16,6 +16,9 @@ const FRAME_HEAD_BYTES: usize = 7;
 /// Bytes of a body in which the time and the mark of the run fit.
 pub(crate) const STAMP_BYTES: usize = 12;
 
+/// A table of 17 bytes with the header `x-delay` as a long integer, up to its value.
+const BEFORE_DELAY: &[u8] = b"\0\0\0\x11\x07x-delayl";
+
 /// What all messages of a publisher have in common.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
@@ -25,6 +28,10 @@ pub(crate) struct Shape {
     pub(crate) persistent: bool,
     /// Whether each body is unlike all others.
     pub(crate) varied: bool,
+    /// So many priorities are given in turns.
+    pub(crate) priorities: Option<u8>,
+    /// Seconds after the start at which delayed messages begin to be due.
+    pub(crate) delay: Option<u16>,
     /// Tells the messages of this run from those of others.
     pub(crate) mark: u32,
 }
@@ -36,6 +43,10 @@ pub(crate) struct Train {
     message: Vec<u8>,
     /// Where the routing key is.
     key_at: usize,
+    /// Where the delay is, if there is one.
+    delay_at: Option<usize>,
+    /// Where the priority is, and the priorities to come.
+    priorities: Option<(usize, Cycle<Range<u8>>)>,
     /// Where the time is, if the body has room for it.
     stamp_at: Option<usize>,
     /// Where the rest of the body is, and what is put there; nothing where all bodies are alike.
@@ -50,16 +61,20 @@ pub(crate) struct Train {
 impl Train {
     /// For queues whose names are as long as this one.
     pub(crate) fn new(shape: Shape, queue: &str, frame_max: u32) -> Self {
-        /// `delivery-mode`, and no other property.
-        const DELIVERY_MODE: u16 = 1 << 12;
         let mut out = BytesMut::new();
-        codec::put_method(&mut out, CHANNEL, &BasicPublish { routing_key: queue.into(), ..Default::default() }.into());
+        let exchange = shape.delay.map_or("", |_| delays::EXCHANGE).into();
+        codec::put_method(
+            &mut out,
+            CHANNEL,
+            &BasicPublish { exchange, routing_key: queue.into(), ..Default::default() }.into(),
+        );
         // Behind it the bits, and the end of the frame.
         let key_at = out.len() - 2 - queue.len();
-        let mut properties = BytesMut::new();
-        properties.put_u16(DELIVERY_MODE);
-        properties.put_u8(if shape.persistent { 2 } else { 1 });
+        let properties = properties(shape);
         codec::put_content_header(&mut out, CHANNEL, shape.size as u64, &properties);
+        // The frame ends with the properties and one more byte. The headers come first in them, and the priority last.
+        let delay_at = shape.delay.map(|_| out.len() - 1 - properties.len() + size_of::<u16>() + BEFORE_DELAY.len());
+        let priorities = shape.priorities.map(|count| (out.len() - 2, (0..count).cycle()));
         let mut body: Vec<u8> =
             (0..shape.size).map(|at| (at.wrapping_mul(0x9e37_79b9) >> 13).to_le_bytes()[0]).collect();
         let stamped = body.first_chunk_mut::<STAMP_BYTES>().map(|stamp| {
@@ -77,6 +92,8 @@ impl Train {
         }
         Self {
             key_at,
+            delay_at,
+            priorities,
             varied: shape.varied.then(|| (pieces, Noise::default())),
             stamp_at: stamped.map(|()| body_at),
             most: (BYTES / out.len()).max(1),
@@ -101,12 +118,24 @@ impl Train {
         self.filled += self.message.len();
         let copy = &mut self.copies[from..self.filled];
         copy[self.key_at..self.key_at + queue.len()].copy_from_slice(queue.as_bytes());
+        if let Some((at, priorities)) = &mut self.priorities {
+            copy[*at] = priorities.next().unwrap_or(0);
+        }
         if let Some(at) = self.stamp_at {
             copy[at..at + 8].copy_from_slice(&stamp.to_be_bytes());
         }
         if let Some((pieces, noise)) = &mut self.varied {
             noise.turn(stamp);
             pieces.iter().for_each(|piece| noise.fill(&mut copy[piece.clone()]));
+        }
+    }
+
+    /// Puts a message that is due at this time, to be published now.
+    pub(crate) fn put_delayed(&mut self, queue: &str, due: u64, now: u64) {
+        let at = self.delay_at.map(|at| self.filled + at);
+        self.put(queue, due);
+        if let Some(at) = at {
+            self.copies[at..at + 8].copy_from_slice(&delays::milliseconds_until(due, now).to_be_bytes());
         }
     }
 
@@ -124,6 +153,24 @@ impl Train {
     }
 }
 
+/// Returns the encoded properties, with zeros for the delay and the priority.
+fn properties(shape: Shape) -> BytesMut {
+    const HEADERS: u16 = 1 << 13;
+    const DELIVERY_MODE: u16 = 1 << 12;
+    const PRIORITY: u16 = 1 << 11;
+    let mut out = BytesMut::new();
+    out.put_u16(shape.delay.map_or(0, |_| HEADERS) | DELIVERY_MODE | shape.priorities.map_or(0, |_| PRIORITY));
+    if shape.delay.is_some() {
+        out.put_slice(BEFORE_DELAY);
+        out.put_u64(0);
+    }
+    out.put_u8(if shape.persistent { 2 } else { 1 });
+    if shape.priorities.is_some() {
+        out.put_u8(0);
+    }
+    out
+}
+
 /// The time of a message, where its body begins with one of this run.
 pub(crate) fn stamp(body: &[u8], mark: u32) -> Option<u64> {
     let (time, rest) = body.split_first_chunk()?;
@@ -136,7 +183,7 @@ mod tests {
 
     use super::*;
 
-    const SHAPE: Shape = Shape { size: 100, persistent: true, varied: false, mark: 77 };
+    const SHAPE: Shape = Shape { size: 100, persistent: true, varied: false, priorities: None, delay: None, mark: 77 };
 
     /// Queue, properties, body of each message.
     fn messages(mut bytes: BytesMut) -> Vec<(String, Vec<u8>, Vec<u8>)> {
@@ -188,6 +235,19 @@ mod tests {
             let alike = one.iter().zip(other).skip(STAMP_BYTES).filter(|(one, other)| one == other).count();
             assert!(alike <= size / 8, "{alike} of {size}");
         }
+    }
+
+    #[test]
+    fn each_message_has_its_delay_and_the_next_priority() {
+        let mut train = Train::new(Shape { priorities: Some(2), delay: Some(1), ..SHAPE }, "q", 4096);
+        for milliseconds in 1..=3 {
+            train.put_delayed("q", milliseconds * 1_000_000, 0);
+        }
+        let found = messages(BytesMut::from(train.pending())).into_iter().map(|(_, properties, _)| {
+            let priority = *properties.last().unwrap();
+            (codec::header(&properties.into(), "x-delay").unwrap().unwrap().as_integer().unwrap(), priority)
+        });
+        assert_eq!(found.collect::<Vec<_>>(), [(1, 0), (2, 1), (3, 0)]);
     }
 
     #[test]

@@ -194,3 +194,10 @@ async fn what_cannot_work_is_said_at_once() {
     let refused = told(run(&broker, "--publishers 0 --messages 1").await);
     assert!(refused.contains("there are no publishers"), "{refused}");
 }
+
+#[tokio::test]
+async fn every_transaction_is_committed_and_also_the_last_that_is_not_full() {
+    let typed = "--messages 95 --transaction 10 --queues 3 --priorities 3 --queue-argument x-max-priority=3";
+    let report = run(&FakeBroker::new(), typed).await.unwrap();
+    assert_eq!(numbers(&report, ["published", "confirmed", "received", "errors"]), [95, 95, 95, 0]);
+}
