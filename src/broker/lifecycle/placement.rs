@@ -70,7 +70,7 @@ impl Lifecycle {
         outcome
     }
 
-    /// Refuses unless the leaders of these shards say that they have no messages: dead letters outlive their deleted queues.
+    /// Refuses unless the leaders of these shards say that nothing remains: dead letters and transactions outlive their queues.
     async fn ensure_nothing_outbound(&self, shards: &BTreeSet<u32>) -> Result<(), PlacementRefusal> {
         if !self.catalogue.has_queue_rules() {
             return Ok(());
@@ -79,8 +79,8 @@ impl Lifecycle {
         let messages = |shard: u32| reports.iter().filter(|it| it.shard == shard).map(|it| it.messages).max();
         match shards.iter().find(|shard| messages(**shard) != Some(0)) {
             Some(shard) => Err(PlacementRefusal::Unavailable(format!(
-                "shard {shard} has no queues and would be removed, but may still have dead letters on their way; wait until it \
-                 has a leader and their target queues have taken them"
+                "shard {shard} has no queues and would be removed, but may still have dead letters or transactions on their way; \
+                 wait until it has a leader and their target queues have taken them"
             ))),
             None => Ok(()),
         }

@@ -27,7 +27,7 @@ impl Replicas {
         for (shard, replica) in self.all() {
             let messages = {
                 let state = replica.group.machine();
-                state.machine().queues().map(|(_, queue)| queue.len()).sum::<u64>() + state.machine().outbound()
+                state.machine().remaining()
             };
             report(shard, replica.group.cautious_view(), messages);
         }

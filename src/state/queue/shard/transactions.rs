@@ -6,7 +6,7 @@ use ferrymq_core::Settlement;
 
 use super::{Applying, Effect, ShardMachine, storing::Admission};
 use crate::{
-    Decision, Obstacle, Prepared, Publish, QueueId, Settle, ShardAddress, Step, TransactionId, TransactionState,
+    Decision, Obstacle, Prepared, Publish, Queue, QueueId, Settle, ShardAddress, Step, TransactionId, TransactionState,
     annotations::Facts, operation::Reason, rules::Amount,
 };
 
@@ -19,6 +19,16 @@ impl ShardMachine {
     /// Returns the transactions that this shard has committed as their home and not forgotten, each with the time of that.
     pub fn committed(&self) -> impl Iterator<Item = (&Decision, u64)> {
         self.transactions.committed.values().map(|(decision, time)| (decision, *time))
+    }
+
+    /// Returns how many messages would be lost with this shard. Once it has no queues, each unresolved transaction counts as one:
+    /// other shards may still need its decision.
+    #[must_use]
+    pub fn remaining(&self) -> u64 {
+        let unresolved = self.transactions.prepared.len() + self.transactions.committed.len();
+        let own: u64 =
+            if self.queues.is_empty() { unresolved as u64 } else { self.queues.values().map(Queue::len).sum() };
+        own + self.outbound()
     }
 
     pub(super) fn commit(

@@ -63,3 +63,15 @@ fn the_first_decision_holds() {
     shard.write(|commands| commands.decide(committed, &[], &[]));
     assert!(matches!(state(&mut shard, |commands| commands.abort(committed)), Committed(_)));
 }
+
+#[test]
+fn a_home_without_queues_is_needed_until_it_forgets_its_decision() {
+    let (mut shard, id) = (Shard::new(), transaction(1));
+    shard.write(|commands| commands.prepare(id, HOME, &Part::default()));
+    shard.write(|commands| [A, B, C].into_iter().for_each(|queue| commands.delete(queue)));
+    assert_eq!(shard.machine.remaining(), 1);
+    shard.write(|commands| commands.decide(id, &[], &[]));
+    assert_eq!(shard.machine.remaining(), 1);
+    shard.write(|commands| commands.forget(id));
+    assert_eq!(shard.machine.remaining(), 0);
+}
