@@ -91,7 +91,7 @@ fn take(channel: &mut Channel) -> Result<OpenTransaction, Exception> {
 fn not_committed(refusal: Refusal) -> Exception {
     match refusal {
         Refusal::Unavailable { reason } => {
-            let sentence = format!("the outcome of the transaction is unknown (all of it or nothing): {reason}");
+            let sentence = format!("the commit is not confirmed: {reason}");
             Exception::new(Code::InternalError, sentence)
         }
         refusal => refusal.into(),
