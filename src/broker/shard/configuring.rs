@@ -69,7 +69,8 @@ impl Replicas {
             Some((is_enforced, compare(catalogue, id, revision, &attributes)))
         });
         let Ok(Some((is_enforced, comparison))) = found else { return Comparison::Unknown };
-        if revision == 0 {
+        // Nothing may expire ahead of a configuration that is yet to come: it may have the dead-letter exchange.
+        if revision == 0 && matches!(comparison, Comparison::Equal) {
             replica.group.machine().set_enforced(id, is_enforced);
         }
         comparison

@@ -31,6 +31,9 @@ impl ShardState {
                 lead.rules.used(id);
             } else if self.machine.queue(id).and_then(|queue| lead.until_expiry(id, queue)) == Some(Duration::ZERO) {
                 tracing::debug!(shard = self.shard, queue = id.get(), "an unused queue expires");
+                // What has expired by now is dead-lettered first. That sets a timer which has run out already.
+                lead.dispatch(self.shard, id, &self.machine, &*self.act);
+                lead.rules.timers.remove(id);
                 lead.desert(self.shard, id, &*self.act);
             }
             lead.dispatch(self.shard, id, &self.machine, &*self.act);

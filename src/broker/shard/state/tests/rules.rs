@@ -64,6 +64,19 @@ async fn a_queue_does_not_expire_while_a_node_runs_that_has_not_told_of_its_cons
     assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn messages_that_expire_with_their_queue_are_removed_before_it_is_deleted() {
+    let attributes = QueueAttributes { message_ttl: Some(900), expires: Some(900), ..<_>::default() };
+    let (mut state, _, clock) = shard_with(attributes);
+    state.claim(1, 2, Claims::default());
+    let (tell, actions) = std::sync::mpsc::channel::<Action>();
+    state.act = Box::new(move |action| assert!(tell.send(action).is_ok()));
+    clock.store(1001, Ordering::Relaxed);
+    pass(&mut state, 1).await;
+    let actions: Vec<Action> = actions.try_iter().collect();
+    assert!(matches!(actions.as_slice(), [Action::Enforce { .. }, Action::DeleteUnused { .. }]));
+}
+
 #[test]
 fn a_new_leader_keeps_the_consumer_that_was_activated_last() {
     let (mut state, told, _) = shard_with(QueueAttributes { single_active_consumer: Some(true), ..<_>::default() });
