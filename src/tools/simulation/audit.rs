@@ -29,7 +29,7 @@ pub(crate) async fn until_committed(world: &mut World, tokens: &Tokens) -> Resul
             tokio::time::sleep(LOOK).await;
         }
     };
-    wait(world, WITHIN, "no transaction was committed after all was healed", committed).await
+    wait(world, WITHIN, "no transaction was committed, though nothing is wrong", committed).await
 }
 
 /// Waits until nothing is held, locked, undecided or on its way, at two looks in a row.

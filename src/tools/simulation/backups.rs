@@ -56,6 +56,10 @@ impl Backups {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0).is_empty()
+    }
+
     /// Any of them.
     pub(crate) fn pick(&self, chance: &mut Chance) -> Option<Backup> {
         chance.pick(lock(&self.0).as_slice()).cloned()

@@ -57,6 +57,8 @@ pub(crate) struct Plan {
     pub(crate) outruns_bases: bool,
     /// Tokens move by transactions, dead letters and delays, so the cluster is raised to level 9.
     pub(crate) has_tokens: bool,
+    /// The faults do not wait for the tokens, so the level is raised among them.
+    pub(crate) raises_among_faults: bool,
 }
 
 /// Whether tokens move in this seed: by transactions, dead letters and delays.
@@ -95,12 +97,13 @@ impl Plan {
             // The choice uses up no number, so it changes nothing else of a seed.
             None => extra.is_none_or(Extra::goes_with_tokens) && chance.clone().branch(2).one_in(2),
         };
-        Self { brokers, extra, outruns_bases, has_tokens }
+        let raises_among_faults = flaw.is_none() && chance.clone().branch(3).one_in(3);
+        Self { brokers, extra, outruns_bases, has_tokens, raises_among_faults }
     }
 
     /// So many brokers, and nothing beside what all seeds have.
     pub(crate) fn plain(brokers: u32) -> Self {
-        Self { brokers, extra: None, outruns_bases: false, has_tokens: false }
+        Self { brokers, extra: None, outruns_bases: false, has_tokens: false, raises_among_faults: false }
     }
 
     /// Bytes of the log that a broker keeps for the archive at most.

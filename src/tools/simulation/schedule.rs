@@ -43,6 +43,8 @@ const OUTRUN_WITHIN: Duration = Duration::from_secs(12);
 const SLOW_PART: Duration = Duration::from_secs(3);
 /// Within this time a part is tried again.
 const TRIED_AGAIN: Duration = Duration::from_secs(1);
+/// How long tokens go on moving for a first backup to be complete.
+const BACKUP_TAKES: Duration = Duration::from_secs(10);
 /// Queues whose messages have one consumer at a time, and those that have several.
 const ORDERED: [u32; 2] = [0, 1];
 const SHARED: [u32; 2] = [2, 3];
@@ -188,6 +190,11 @@ async fn run(
     serve(&mut world, &clients).await?;
     if let Some(tokens) = &tokens {
         until_committed(&mut world, tokens).await?;
+        // Only a backup has tokens that are on their way.
+        let until = Instant::now() + BACKUP_TAKES;
+        while plan.extra == Some(Extra::Backups) && backups.is_empty() && Instant::now() < until {
+            world.pass(LOOK).await?;
+        }
     }
     clients.stop();
     let ended = async { while programs.join_next().await.is_some() {} };
@@ -250,6 +257,9 @@ async fn break_things(
     let mut kinds: Vec<Fault> = kinds.into_iter().chain(world.store.as_ref().map(|_| Fault::ArchiveAway)).collect();
     let faults = 2 + chance.below(7);
     let mut under_way: Vec<InFlight> = Vec::new();
+    if let Some(tokens) = tokens.filter(|_| !world.plan.raises_among_faults) {
+        until_committed(world, tokens).await?;
+    }
     pass(world, chance.millis(200, 2000), &mut under_way, coverage).await?;
     if world.plan.outruns_bases {
         outrun_bases(world, coverage).await?;

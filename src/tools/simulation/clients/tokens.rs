@@ -50,9 +50,8 @@ impl Tokens {
 
     /// Moves tokens until the clients stop.
     pub(crate) async fn run(self, mut chance: Chance) {
-        // The first declaration raises the level: while other clients are at work, and in some seeds among the faults.
-        let latest = if chance.one_in(4) { 5000 } else { 500 };
-        sleep(chance.millis(100, latest)).await;
+        // The first declaration raises the level, while other clients are at work.
+        sleep(chance.millis(100, 2000)).await;
         loop {
             let Some(producer) = self.connect(&mut chance).await else { return };
             if topology::declare(&producer).await {
@@ -70,7 +69,7 @@ impl Tokens {
 
     /// Waits until a commit is between any two of its steps, if one begins soon. A fault at a random time seldom hits one.
     pub(crate) async fn until_within_commit(&self, chance: &mut Chance) {
-        if timeout(chance.millis(200, 1000), self.committing.notified()).await.is_ok() {
+        if timeout(chance.millis(200, 3000), self.committing.notified()).await.is_ok() {
             sleep(chance.millis(1, COMMIT_TAKES)).await;
         }
     }

@@ -1,10 +1,10 @@
 //! Publishes tokens, and exchanges them for new ones in transactions.
 
-use std::num::NonZeroU16;
+use std::{num::NonZeroU16, time::Duration};
 
 use ferrymq_core::{Confirmation, Delivery, DeliveryId, Event, Refusal, Settlement, Tag, Transaction};
 use ferrymq_testkit::{Chance, Sighting, Verdict};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     COMMIT_TAKES, Tokens,
@@ -29,29 +29,42 @@ impl Tokens {
     pub(super) async fn publish(self, mut chance: Chance) {
         while let Some(mut producer) = self.connect(&mut chance).await {
             let leave_at = Instant::now() + chance.millis(2000, 15_000);
+            let mut unanswered = 0;
             while self.stays(&producer, leave_at) {
                 for _ in 0..=chance.below(3) {
                     let (token, message) = self.issue(&PUBLISHED_TO, &mut chance);
                     let transfer = lock(&self.ledger).begin(self.story.now(), Vec::new(), vec![token]);
-                    producer
-                        .connection
-                        .tell(Ask::Publish(message, Tag { channel: CHANNEL, sequence: transfer as u64 }));
+                    let tag = Tag { channel: CHANNEL, sequence: transfer as u64 };
+                    producer.connection.tell(Ask::Publish(message, tag));
+                    unanswered += 1;
                 }
-                let until = Instant::now() + chance.millis(1, 400);
-                while let Some(event) = producer.connection.next(until).await {
-                    let Event::Confirms { confirms, .. } = event else { continue };
-                    for (transfer, confirmation) in confirms {
-                        let verdict = match confirmation {
-                            Confirmation::Stored => Verdict::Confirmed,
-                            Confirmation::Rejected => Verdict::Refused,
-                        };
-                        lock(&self.ledger).answer(self.story.now(), transfer as usize, verdict);
-                    }
-                }
-                // A session that has ended answers at once.
-                tokio::time::sleep_until(until).await;
+                unanswered -= self.record_confirms(&mut producer, chance.millis(1, 400)).await;
+            }
+            // The answers that come late are those to requests that were sent again.
+            let until = Instant::now() + PATIENCE;
+            while unanswered > 0 && producer.is_served() && Instant::now() < until {
+                unanswered -= self.record_confirms(&mut producer, Duration::from_millis(100)).await;
             }
         }
+    }
+
+    /// Records the confirms that come within this time, and returns how many they are.
+    async fn record_confirms(&self, producer: &mut Producer<'_>, time: Duration) -> usize {
+        let (until, mut count) = (Instant::now() + time, 0);
+        while let Some(event) = producer.connection.next(until).await {
+            let Event::Confirms { confirms, .. } = event else { continue };
+            count += confirms.len();
+            for (transfer, confirmation) in confirms {
+                let verdict = match confirmation {
+                    Confirmation::Stored => Verdict::Confirmed,
+                    Confirmation::Rejected => Verdict::Refused,
+                };
+                lock(&self.ledger).answer(self.story.now(), transfer as usize, verdict);
+            }
+        }
+        // A session that has ended answers at once.
+        sleep_until(until).await;
+        count
     }
 
     /// Takes tokens by a consumer or by gets, and settles them.
