@@ -97,6 +97,13 @@ impl Catalogue {
         {
             return Some(precondition(format!("queue '{name}' belongs to a delayed exchange")));
         }
+        // A topic would count as empty while messages wait in the exchange, and would make it again without its delay.
+        if self.delay_queue(host, &topic.name).is_some() {
+            return Some(precondition(format!(
+                "'{}' is a delayed exchange; give the topic another name, and name the exchange in its bindings",
+                topic.name
+            )));
+        }
         let partitions = 0..log.map_or(0, |log| log.partitions.min(MOST_PARTITIONS).get());
         self.over_queue_limit(
             host,

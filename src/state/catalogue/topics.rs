@@ -216,7 +216,9 @@ impl Catalogue {
     /// Whether a topic's exchange is there. That of the next topic of its name is not it, nor what a client has made of that
     /// name, where that shows.
     pub fn has_own_exchange(&self, topic: &TopicSpec) -> bool {
-        self.has_topic(topic) && self.exchange(&topic.virtual_host, &topic.name) == Some(&exchange_of(topic))
+        self.has_topic(topic)
+            && self.exchange(&topic.virtual_host, &topic.name) == Some(&exchange_of(topic))
+            && self.delay_queue(&topic.virtual_host, &topic.name).is_none()
     }
 
     pub(crate) fn remove_topic(&mut self, host: &str, name: &str, owner_uid: &str, delete: bool) -> Answer {
@@ -268,7 +270,10 @@ impl Catalogue {
         };
         match self.exchange(host, &topic.name) {
             None => note(format_args!("exchange {} is missing", topic.name)),
-            Some(current) if exchange_differs(&topic.name, &exchange_of(topic), current).is_some() => {
+            Some(current)
+                if exchange_differs(&topic.name, &exchange_of(topic), current).is_some()
+                    || self.delay_queue(host, &topic.name).is_some() =>
+            {
                 note(format_args!("exchange {} is another one", topic.name));
             }
             Some(_) => {}

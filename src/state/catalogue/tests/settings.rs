@@ -102,3 +102,13 @@ fn topic_permissions_match_keys_with_names_taken_literally_until_they_are_taken_
     accept(machine, user("/", UserLimits::default()));
     assert_eq!(machine.catalogue.user_limits("a.b"), &UserLimits::default());
 }
+
+#[test]
+fn a_topic_neither_adopts_nor_owns_a_delayed_exchange() {
+    let spec = TopicSpec::of("late", ExchangeKind::Topic, Vec::new());
+    let declare = Command::declare_topic(spec.clone(), None, TopicAttributes::new());
+    let delayed = exchange("late", ExchangeKind::Topic, None);
+    assert!(refusal(&mut formed([delayed.clone()]), declare.clone()).contains("delayed exchange"));
+    let replaced = formed([declare, delete_exchange("late", false), delayed]).catalogue;
+    assert!(!replaced.has_own_exchange(&spec) && replaced.compare(&spec).contains("another one"));
+}
