@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ferrymq_core::{Event, Refusal};
+use ferrymq_core::{Event, QueueDeclaration, Refusal};
 use ferrymq_queue::QueueId;
 
 use super::Sessions;
@@ -22,6 +22,8 @@ pub(crate) type Owned = BTreeMap<QueueId, OwnQueue>;
 pub(crate) struct OwnQueue {
     name: String,
     auto_delete: bool,
+    /// It has had the attribute `expires`, so it is meant to go while it has no consumer.
+    expires: bool,
     /// Those that the session was given and has not ended. A leader may have ended them.
     consumers: BTreeSet<u64>,
     /// Those that the session has asked for, and that may take effect.
@@ -32,7 +34,8 @@ pub(crate) struct OwnQueue {
 fn forget(owned: &mut Owned, gone: &BTreeSet<QueueId>) -> bool {
     let mut lost = BTreeSet::new();
     owned.retain(|id, queue| {
-        if gone.contains(id) && queue.deletions == 0 {
+        let was_to_go = queue.deletions > 0 || (queue.expires && queue.consumers.is_empty());
+        if gone.contains(id) && !was_to_go {
             lost.insert(queue.name.clone());
         }
         !gone.contains(id)
@@ -45,10 +48,38 @@ fn forget(owned: &mut Owned, gone: &BTreeSet<QueueId>) -> bool {
 
 impl Sessions {
     /// A session has made an exclusive queue.
-    pub(crate) fn own(&self, session: u64, queue: QueueId, name: &str, auto_delete: bool) {
+    pub(crate) fn own(&self, session: u64, queue: QueueId, declared: &QueueDeclaration) {
+        let expires = declared.attributes.expires.is_some() || self.has_expiry(queue);
         if let Some(session) = self.all().get_mut(&session) {
-            let made = || OwnQueue { name: name.to_owned(), auto_delete, ..OwnQueue::default() };
+            let made = || OwnQueue {
+                name: declared.name.to_string(),
+                auto_delete: declared.auto_delete,
+                expires,
+                ..OwnQueue::default()
+            };
             session.owned.entry(queue).or_insert_with(made).deletions = 0;
+        }
+    }
+
+    fn has_expiry(&self, queue: QueueId) -> bool {
+        self.catalogue.has_queue_rules()
+            && matches!(
+                self.catalogue.read(|catalogue| catalogue.configuration(queue)?.attributes.expires),
+                Ok(Some(_))
+            )
+    }
+
+    /// Notes the unused queues that a policy has given `expires` since they were made: the catalogue forgets that with the queue.
+    fn note_expiries(&self) {
+        let mut unused = Vec::new();
+        for (number, session) in self.all().iter() {
+            let queues = session.owned.iter().filter(|(_, own)| !own.expires && own.consumers.is_empty());
+            unused.extend(queues.map(|(queue, _)| (*number, *queue)));
+        }
+        for (session, queue) in unused {
+            if self.has_expiry(queue) {
+                self.with_own(session, queue, |own| own.expires = true);
+            }
         }
     }
 
@@ -101,6 +132,9 @@ impl Sessions {
 
     /// Closes the sessions that count on a queue which the catalogue has forgotten.
     pub(crate) fn close_deprived_sessions(&self) {
+        if self.catalogue.has_queue_rules() {
+            self.note_expiries();
+        }
         let mut gone: BTreeSet<QueueId> = BTreeSet::new();
         for session in self.all().values() {
             gone.extend(session.owned.keys().copied());
@@ -126,6 +160,15 @@ impl Sessions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_session_lacks_a_queue_that_expires_only_while_it_consumes_from_it() {
+        let queue = QueueId::new(1).unwrap();
+        for (consumers, lacks_it) in [(BTreeSet::new(), false), (BTreeSet::from([7]), true)] {
+            let mut owned = Owned::from([(queue, OwnQueue { expires: true, consumers, ..OwnQueue::default() })]);
+            assert_eq!(forget(&mut owned, &BTreeSet::from([queue])), lacks_it);
+        }
+    }
 
     #[test]
     fn a_session_lacks_no_queue_that_it_has_declared_again() {

@@ -75,7 +75,7 @@ impl Session {
         let place = QueueLocation { virtual_host, name: name.to_string(), shard, id };
         // Also where it was there: a command whose answer was lost is sent again, and finds what it has made.
         if queue.exclusive {
-            self.node.own(self.number, id, name.as_str(), queue.auto_delete);
+            self.node.own(self.number, id, queue);
         }
         if !made {
             return self.declared_again(queue, &place).await;
