@@ -12,7 +12,8 @@ use crate::metadata::finish_walk;
 
 /// Listed messages at which no further queue is taken into a round.
 const MESSAGES_AT_ONCE: usize = 4096;
-/// A batch with costly matches ends after this time, as other queues wait for it.
+/// A batch ends once its matches have taken this long, as other queues wait for it. The turns of other tasks in between do not
+/// count: a busy node needs full batches most.
 const LONGEST_BATCH: Duration = Duration::from_millis(200);
 
 impl Forwarder {
@@ -57,10 +58,12 @@ impl Forwarder {
         let _permit = self.node.forwarding.batches.acquire().await.ok()?;
         self.read(&mut batch).await?;
         let mut router = batch.into_router(self.node.catalogue.read(|it| it.incarnation(self.shard)).ok()?);
-        let (begun, spares_disks) = (Instant::now(), self.node.shards.spares_disks());
+        let (mut matching, spares_disks) = (Duration::ZERO, self.node.shards.spares_disks());
         let is_deleted = self.shard_of(origin).is_none();
         while let Some((message, died_in)) = router.next_message() {
+            let begun = Instant::now();
             let targets = self.targets_of(origin, &message, died_in).await?;
+            matching += begun.elapsed();
             if targets.is_empty() {
                 let is_kept = !is_deleted && died_in.is_some_and(QueueConfig::retries);
                 // Each attempt is written and frees nothing.
@@ -73,7 +76,7 @@ impl Forwarder {
             self.route_twice(&message, &targets);
             router.assign(targets);
             consume_budget().await;
-            if begun.elapsed() > LONGEST_BATCH {
+            if matching > LONGEST_BATCH {
                 break;
             }
         }
