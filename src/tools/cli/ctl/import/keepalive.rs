@@ -1,4 +1,4 @@
-//! Keeps queues with `expires` from being deleted in FerryMQ while an import runs: publishing does not count as use.
+//! Keeps queues with `expires` from being deleted on either side while an import runs: publishing does not count as use.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use tokio::task::JoinSet;
 use super::{ImportError, link::Link, plan::Plan, side::Endpoint};
 
 /// Uses the queues that expire again and again, until the result is dropped.
-pub(super) fn start(to: &Endpoint, patience: Duration, plan: &Plan) -> JoinSet<()> {
+pub(super) fn start(side: &Endpoint, patience: Duration, plan: &Plan) -> JoinSet<()> {
     let expiring = plan.queues.iter().filter_map(|queue| Some((queue.name.clone(), queue.in_rabbitmq.expires?)));
     let (queues, times): (Vec<String>, Vec<u64>) = expiring.unzip();
     let mut task = JoinSet::new();
     if let Some(shortest) = times.into_iter().min() {
-        let (to, pause) = (to.clone(), Duration::from_millis((shortest / 4).clamp(50, 5000)));
+        let (side, pause) = (side.clone(), Duration::from_millis((shortest / 4).clamp(50, 5000)));
         task.spawn(async move {
-            // A connection of its own, as those of the import are closed whenever RabbitMQ fails.
-            while let Err(error) = keep_using(&to, patience, &queues, pause).await {
+            // A connection of its own, as those of the import are closed whenever the other side fails.
+            while let Err(error) = keep_using(&side, patience, &queues, pause).await {
                 tracing::debug!(%error, "cannot keep queues from expiring; connecting again");
                 tokio::time::sleep(pause).await;
             }
@@ -24,8 +24,13 @@ pub(super) fn start(to: &Endpoint, patience: Duration, plan: &Plan) -> JoinSet<(
     task
 }
 
-async fn keep_using(to: &Endpoint, patience: Duration, queues: &[String], pause: Duration) -> Result<(), ImportError> {
-    let link = Link::connect(to, patience).await?;
+async fn keep_using(
+    side: &Endpoint,
+    patience: Duration,
+    queues: &[String],
+    pause: Duration,
+) -> Result<(), ImportError> {
+    let link = Link::connect(side, patience).await?;
     let mut channel = link.channel().await?;
     loop {
         tokio::time::sleep(pause).await;

@@ -161,7 +161,7 @@ pub(super) async fn run(arguments: &ImportArguments, admin: Option<Client>) -> R
         errand.progress.say(&warning);
     }
     let mut links = Links::default();
-    let _keepalive = keepalive::start(&errand.to, errand.patience, &plan);
+    let _keepalive = [&errand.from, &errand.to].map(|side| keepalive::start(side, errand.patience, &plan));
     define(&errand, &mut links, &mut plan).await?;
     if arguments.definitions_only {
         links.forget().await;

@@ -250,8 +250,8 @@ fn plan_messages(queue: &Queue, is_named: bool, plan: &mut Plan) -> bool {
     }
     if let Some(milliseconds) = queue.limit("expires") {
         let why = format!(
-            "it expires: after {milliseconds} ms without use it is deleted with its messages, in RabbitMQ before its turn \
-             comes, and in FerryMQ once the import has ended. Take `expires` out of its policy before its consumers stop; or \
+            "it expires: after {milliseconds} ms without use it is deleted with its messages, in RabbitMQ before the import \
+             begins, and in FerryMQ once the import has ended. Take `expires` out of its policy before its consumers stop; or \
              start them on FerryMQ, and move it before the others, with --queue '{name}'"
         );
         plan.leave("expiry", name, why);
