@@ -202,53 +202,37 @@ pub trait Session: Send + Sync + 'static {
     fn settle(&self, deliveries: &[DeliveryId], settlement: Settlement);
 
     /// Binds an exchange to another; once more is no error.
-    fn bind_exchange(&self, _binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send {
-        async { Err(not_supported()) }
-    }
+    fn bind_exchange(&self, binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send;
 
     /// Removes a binding between exchanges; no error where it is not there.
-    fn unbind_exchange(&self, _binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send {
-        async { Err(not_supported()) }
-    }
+    fn unbind_exchange(&self, binding: ExchangeBinding) -> impl Future<Output = Result<(), Refusal>> + Send;
 
     /// Routes the publishes of a transaction, and makes them and its settlements take effect in all queues, or in none.
     ///
     /// After [`Refusal::Unavailable`], and where the future is dropped, the outcome is unknown: it is still all or nothing.
     /// After any other refusal nothing has taken effect. Either way the deliveries are the session's from this call on: it
     /// requeues them unless the transaction commits.
-    fn commit(&self, _transaction: Transaction) -> impl Future<Output = Result<Committed, Refusal>> + Send {
-        async { Err(not_supported()) }
-    }
+    fn commit(&self, transaction: Transaction) -> impl Future<Output = Result<Committed, Refusal>> + Send;
 
     /// How long a delivery may stay unsettled, by the present rules of its queue; none where there is no limit. The front end
     /// enforces it. This reads the catalogue, so it is not to be asked for each delivery.
-    fn consumer_timeout(&self, _delivery: DeliveryId) -> Option<Duration> {
-        None
-    }
+    fn consumer_timeout(&self, delivery: DeliveryId) -> Option<Duration>;
 
     /// Returns an address for direct replies, which begins with `amq.rabbitmq.reply-to.`. What any client of the virtual host
     /// publishes to the default exchange with that key comes as [`Event::Reply`](crate::Event::Reply), at most once. A channel
     /// has one address at a time.
-    fn open_replies(&self, _channel: u16) -> impl Future<Output = Result<RoutingKey, Refusal>> + Send {
-        async { Err(not_supported()) }
-    }
+    fn open_replies(&self, channel: u16) -> impl Future<Output = Result<RoutingKey, Refusal>> + Send;
 
     /// Gives up a channel's address for direct replies, if it has one.
-    fn close_replies(&self, _channel: u16) {}
+    fn close_replies(&self, channel: u16);
 
     /// Counts a channel that the client opens, until [`Session::close_channel`] or the session's end.
     ///
     /// # Errors
     ///
     /// [`Refusal::Forbidden`] where the user has reached its limit of channels.
-    fn open_channel(&self) -> Result<(), Refusal> {
-        Ok(())
-    }
+    fn open_channel(&self) -> Result<(), Refusal>;
 
     /// A channel that was counted is closed.
-    fn close_channel(&self) {}
-}
-
-fn not_supported() -> Refusal {
-    Refusal::NotSupported { reason: "this broker does not support that".into() }
+    fn close_channel(&self);
 }
