@@ -52,8 +52,9 @@ impl ShardClient {
     /// Puts one body into each shard. Logs get their own, and so do all queues below level 9. The caller has waited for the room of
     /// the first; each other one waits here, or a large message for many queues would take all memory.
     async fn put_copies(&self, message: &Message, to: &Destinations, several: &Arc<Several>) {
-        let (mut alone, mut shared) = (Vec::new(), BTreeMap::<u32, Vec<Target>>::new());
         let may_share = self.catalogue.has_queue_rules();
+        let mut alone = Vec::with_capacity(if may_share { 0 } else { to.queues.len() });
+        let mut shared = BTreeMap::<u32, Vec<Target>>::new();
         for (queue, shard) in to.queues.iter().copied() {
             if may_share && !self.is_log(queue) {
                 shared.entry(shard).or_default().push(queue.into());

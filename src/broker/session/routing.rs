@@ -32,7 +32,7 @@ impl Session {
             Err(refusal) => return Err(refusal),
         }
         self.learn().await?;
-        Box::pin(self.require_built_in(&message.exchange)).await?;
+        self.require_built_in(&message.exchange).await?;
         Ok(self.route(message, partition).await?.0)
     }
 
@@ -44,7 +44,8 @@ impl Session {
         }
         let heard = self.heard.load(Ordering::Acquire);
         if heard == 0 || self.learnt.load(Ordering::Acquire) != heard {
-            self.node.catalogue.catch_up().await?;
+            // Boxed: the future of every publish is allocated and moved, and would have room for these timers.
+            Box::pin(self.node.catalogue.catch_up()).await?;
             self.learnt.store(heard, Ordering::Release);
         }
         Ok(())
