@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use lapin::{
-    Channel, Connection, ConnectionProperties, ErrorKind,
-    options::QueueDeclareOptions,
+    Channel, Connection, ConnectionProperties, Consumer, ErrorKind,
+    options::{BasicConsumeOptions, QueueDeclareOptions},
     protocol::{AMQPErrorKind, AMQPHardError},
     types::FieldTable,
 };
@@ -41,6 +41,8 @@ pub(super) struct Link {
     pub(super) side: Side,
     pub(super) patience: Duration,
     connection: Connection,
+    /// Consumes the lock, which a policy with `expires` would delete otherwise.
+    _lock_consumer: Option<(Consumer, Channel)>,
 }
 
 impl Link {
@@ -51,8 +53,12 @@ impl Link {
     /// Where nobody is there, it lets us not in, or another import has the lock for longer than `patience`.
     pub(super) async fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, ImportError> {
         let link = Self::connect(endpoint, patience).await?;
-        link.lock().await?;
-        Ok(link)
+        let channel = link.lock().await?;
+        let consuming =
+            channel.basic_consume(LOCK.into(), "lock".into(), BasicConsumeOptions::default(), FieldTable::default());
+        // A user who may not read the queue has the lock all the same.
+        let consumer = tokio::time::timeout(patience, consuming).await.ok().and_then(Result::ok);
+        Ok(Self { _lock_consumer: consumer.zip(Some(channel)), ..link })
     }
 
     /// Opens a connection without the lock.
@@ -67,16 +73,17 @@ impl Link {
                 return Err(ImportError::Lost { side: endpoint.side, reason });
             }
         };
-        Ok(Self { side: endpoint.side, patience, connection })
+        Ok(Self { side: endpoint.side, patience, connection, _lock_consumer: None })
     }
 
-    async fn lock(&self) -> Result<(), ImportError> {
+    async fn lock(&self) -> Result<Channel, ImportError> {
         let began = Instant::now();
         loop {
             let options = QueueDeclareOptions { exclusive: true, ..Default::default() };
             let channel = self.channel().await?;
-            match channel.queue_declare(LOCK.into(), options, FieldTable::default()).await {
-                Ok(_) => return Ok(()),
+            let declared = channel.queue_declare(LOCK.into(), options, FieldTable::default()).await;
+            match declared {
+                Ok(_) => return Ok(channel),
                 Err(error) if is_locked(&error) && began.elapsed() < self.patience => tokio::time::sleep(LOOK).await,
                 Err(error) if is_locked(&error) => {
                     return Err(ImportError::Silent {
