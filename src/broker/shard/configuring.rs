@@ -44,8 +44,10 @@ impl Replicas {
     pub(super) fn start_rules(self: &Arc<Self>, shard: u32, term: u64) {
         let (Some(replica), Some(open)) = (self.get(shard), self.catalogue.replica.get()) else { return };
         let mut state = replica.group.machine();
-        let pending = state.machine().queues().filter(|(_, queue)| queue.has_rules()).map(|(id, _)| id).collect();
+        let pending: BTreeSet<QueueId> =
+            state.machine().queues().filter(|(_, queue)| queue.has_rules()).map(|(id, _)| id).collect();
         let Some(rules) = state.rules_in(term) else { return };
+        rules.unverified.clone_from(&pending);
         let (earlier, more) = (rules.timers.earlier.subscribe(), rules.more_to_compare.subscribe());
         drop(state);
         let configuring = Configuring { shard, term, cursor: RevisionCursor::default(), pending };
@@ -123,7 +125,12 @@ impl Configuring {
         let (mut has_put, mut lacks_level) = (false, false);
         for id in mem::take(&mut self.pending) {
             tokio::task::coop::consume_budget().await;
-            match replicas.compare_attributes(&replica, id) {
+            let comparison = replicas.compare_attributes(&replica, id);
+            // An outdated queue is compared again once its correction has taken effect.
+            if !matches!(comparison, Comparison::Outdated(_)) {
+                replica.group.machine().set_verified(id, self.term);
+            }
+            match comparison {
                 Comparison::Equal => continue,
                 Comparison::Outdated(config) if replicas.catalogue.has_queue_rules() => {
                     replicas.shards.put(shard, None, |commands| commands.configure(id, &config, None));

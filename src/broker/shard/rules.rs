@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use ferrymq_queue::{ConsumerKey, Queue, QueueId, ShardMachine};
+use ferrymq_queue::{ConsumerKey, Dispatcher, Queue, QueueId, ShardMachine};
 use ferrymq_replication::NodeId;
 use tokio::{sync::watch, time::Instant};
 
@@ -48,6 +48,8 @@ pub(super) struct Rules {
     pub(super) to_compare: BTreeSet<QueueId>,
     /// Changes when there are more of them, and closes when the leadership ends.
     pub(super) more_to_compare: watch::Sender<()>,
+    /// Queues whose attributes are from before this term, and may be outdated. Nothing is removed by them until they were compared.
+    pub(super) unverified: BTreeSet<QueueId>,
     activations: u64,
     /// Nodes that have not told who consumes there, and whether each was known to run at the last look.
     silent: BTreeMap<NodeId, bool>,
@@ -61,6 +63,7 @@ impl Rules {
             timers: Timers::default(),
             to_compare: BTreeSet::new(),
             more_to_compare: watch::Sender::default(),
+            unverified: BTreeSet::new(),
             activations: 0,
             silent: BTreeMap::new(),
         }
@@ -80,6 +83,7 @@ impl Rules {
 
     pub(super) fn deleted(&mut self, queue: QueueId) {
         self.queues.remove(&queue);
+        self.unverified.remove(&queue);
         self.timers.remove(queue);
     }
 
@@ -149,6 +153,9 @@ impl LeaderState {
             self.rules.activations += 1;
             act(Action::Activate { to, activation: Activation { term: self.term, number: self.rules.activations } });
         }
+        if self.rules.unverified.contains(&id) {
+            return;
+        }
         let found = dispatcher.enforce(queue);
         if let Some(deadline) = found.deadline {
             let within = time.map_or(LOOK_AGAIN, |time| Duration::from_millis(deadline.saturating_sub(time).max(1)));
@@ -168,7 +175,10 @@ impl LeaderState {
         let is_consumed = self.dispatchers.get(&id).is_some_and(|dispatcher| dispatcher.consumers() > 0);
         let is_unknown =
             self.is_paused || self.may_have_untold_consumer(id) || self.rules.silent.values().any(|runs| *runs);
-        let least = if self.is_closing(id) { LOOK_AGAIN } else { Duration::ZERO };
+        let may_owe_dead_letters = queue.config()?.attributes.dead_letter_exchange.is_some()
+            && !queue.is_empty()
+            && (self.dispatchers.get(&id).is_some_and(Dispatcher::awaits_removals) || (self.rules.time)().is_none());
+        let least = if self.is_closing(id) || may_owe_dead_letters { LOOK_AGAIN } else { Duration::ZERO };
         let since = &mut self.rules.queues.entry(id).or_default().unused_since;
         if is_consumed || is_unknown {
             *since = None;

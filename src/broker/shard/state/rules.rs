@@ -30,11 +30,14 @@ impl ShardState {
             if !takes_clients {
                 lead.rules.used(id);
             } else if self.machine.queue(id).and_then(|queue| lead.until_expiry(id, queue)) == Some(Duration::ZERO) {
-                tracing::debug!(shard = self.shard, queue = id.get(), "an unused queue expires");
                 // What has expired by now is dead-lettered first. That sets a timer which has run out already.
                 lead.dispatch(self.shard, id, &self.machine, &*self.act);
                 lead.rules.timers.remove(id);
-                lead.desert(self.shard, id, &*self.act);
+                // More may have expired than is removed at a time.
+                if self.machine.queue(id).and_then(|queue| lead.until_expiry(id, queue)) == Some(Duration::ZERO) {
+                    tracing::debug!(shard = self.shard, queue = id.get(), "an unused queue expires");
+                    lead.desert(self.shard, id, &*self.act);
+                }
             }
             lead.dispatch(self.shard, id, &self.machine, &*self.act);
         }
@@ -47,6 +50,13 @@ impl ShardState {
             && self.machine.queue(id).is_some_and(Queue::has_rules)
         {
             lead.rules.set_enforced(id, is_enforced);
+            self.dispatch(id);
+        }
+    }
+
+    /// Notes that the catalogue has no newer attributes of a queue than its shard, so that the leader of this term applies them.
+    pub(in crate::shard) fn set_verified(&mut self, id: QueueId, term: u64) {
+        if self.rules_in(term).is_some_and(|rules| rules.unverified.remove(&id)) {
             self.dispatch(id);
         }
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, iter::successors, mem};
 
 use super::{
     Dispatcher, Enforcement,
-    selection::{Selection, View},
+    selection::{MOST_HIDDEN, Selection, View},
 };
 use crate::{Queue, rules::Rules};
 
@@ -28,6 +28,12 @@ impl Dispatcher {
         }
         found.deadline = found.deadline.into_iter().chain(self.takeover.filter(|at| *at > self.now)).min();
         found
+    }
+
+    /// Whether so many messages wait for their removal that [`Dispatcher::enforce`] looks for no more.
+    #[must_use]
+    pub fn awaits_removals(&self) -> bool {
+        self.selection.as_ref().is_some_and(|selection| selection.hidden.len() >= MOST_HIDDEN)
     }
 
     /// Notes that a transaction no longer locks a message. It is ready unless somebody holds it.

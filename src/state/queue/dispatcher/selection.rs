@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// No more messages are hidden while so many wait for their removal: the shard is locked while they are found and removed.
-const MOST_HIDDEN: u64 = 20_000;
+pub(super) const MOST_HIDDEN: u64 = 20_000;
 /// Milliseconds that the commit of a message with a time to live of 0 may take, for it to be offered to the consumers once.
 const OFFERED_WITHIN: u64 = 1000;
 

@@ -77,6 +77,37 @@ async fn messages_that_expire_with_their_queue_are_removed_before_it_is_deleted(
     assert!(matches!(actions.as_slice(), [Action::Enforce { .. }, Action::DeleteUnused { .. }]));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_queue_does_not_expire_before_all_its_dead_letters_are_found() {
+    let (message_ttl, expires, dead_letter_exchange) = (Some(900), Some(900), Some("dlx".into()));
+    let (mut state, told, clock) =
+        shard_with(QueueAttributes { message_ttl, expires, dead_letter_exchange, ..<_>::default() });
+    apply(&mut state, 2, |commands| (0..20_000).for_each(|_| commands.put(&[QUEUE.into()], &message(1))));
+    state.claim(1, 2, Claims::default());
+    for (time, expired) in [(0, 0), (1001, 20_000)] {
+        clock.store(time, Ordering::Relaxed);
+        pass(&mut state, 2).await;
+        assert_eq!(told.expired.lock().unwrap().len(), expired);
+        assert!(told.deserted.lock().unwrap().is_empty());
+    }
+    apply(&mut state, 3, |commands| commands.accept(QUEUE, &[1, 2]));
+    pass(&mut state, 2).await;
+    assert_eq!(told.expired.lock().unwrap().len(), 20_001);
+    assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_removes_nothing_before_it_has_compared_the_attributes() {
+    let (mut state, told, clock) = shard_with(QueueAttributes { message_ttl: Some(900), ..<_>::default() });
+    state.rules_in(2).unwrap().unverified.insert(QUEUE);
+    clock.store(1001, Ordering::Relaxed);
+    state.claim(1, 2, Claims::default());
+    for (term, expired) in [(1, 0), (2, 1)] {
+        state.set_verified(QUEUE, term);
+        assert_eq!(told.expired.lock().unwrap().len(), expired);
+    }
+}
+
 #[test]
 fn a_new_leader_keeps_the_consumer_that_was_activated_last() {
     let (mut state, told, _) = shard_with(QueueAttributes { single_active_consumer: Some(true), ..<_>::default() });
