@@ -8,7 +8,7 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `serve.rs` | [`serve`]: a connection from its socket to its end |
+//! | `serve.rs` | [`serve()`]: a connection from its socket to its end |
 //! | `handshake.rs`, `credentials.rs` | from the first byte to the open virtual host |
 //! | `connection.rs` | an open connection: its state, and how it waits for many things at a time |
 //! | `peer.rs`, `heartbeat.rs`, `alarm.rs` | its client; heartbeats; `connection.blocked` |
