@@ -50,6 +50,8 @@ pub(super) struct Rules {
     pub(super) more_to_compare: watch::Sender<()>,
     /// Queues whose attributes are from before this term, and may be outdated. Nothing is removed by them until they were compared.
     pub(super) unverified: BTreeSet<QueueId>,
+    /// When clients were last found unable to connect. No queue counts as unused before that.
+    pub(super) last_outage: Option<Instant>,
     activations: u64,
     /// Nodes that have not told who consumes there, and whether each was known to run at the last look.
     silent: BTreeMap<NodeId, bool>,
@@ -64,6 +66,7 @@ impl Rules {
             to_compare: BTreeSet::new(),
             more_to_compare: watch::Sender::default(),
             unverified: BTreeSet::new(),
+            last_outage: None,
             activations: 0,
             silent: BTreeMap::new(),
         }
@@ -184,6 +187,8 @@ impl LeaderState {
             *since = None;
             return (!is_consumed).then_some(LOOK_AGAIN);
         }
-        Some(expires.saturating_sub(since.get_or_insert_with(Instant::now).elapsed()).max(least))
+        let since = *since.get_or_insert_with(Instant::now);
+        let unused_for = self.rules.last_outage.map_or(since, |outage| outage.max(since)).elapsed();
+        Some(expires.saturating_sub(unused_for).max(least))
     }
 }

@@ -17,6 +17,8 @@ use super::Replicas;
 
 /// No timer runs for longer: the time of day may be corrected meanwhile.
 const LONGEST: Duration = Duration::from_secs(60);
+/// How often a shard with timers checks whether clients can connect: an outage may end just before a queue would expire.
+const OUTAGE_CHECK: Duration = Duration::from_secs(1);
 
 /// At most one timer for each queue.
 #[derive(Default)]
@@ -72,7 +74,7 @@ pub(super) async fn run_timers(replicas: Weak<Replicas>, shard: u32, mut earlier
         let due = async {
             match next {
                 Some(at) if at <= Instant::now() => tokio::task::yield_now().await,
-                Some(at) => sleep_until(at).await,
+                Some(at) => sleep_until(at.min(Instant::now() + OUTAGE_CHECK)).await,
                 None => pending().await,
             }
         };

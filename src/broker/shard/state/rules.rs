@@ -26,10 +26,13 @@ impl ShardState {
     /// Looks at one queue whose timer has run out, if there is any. Returns when the next one does.
     pub(in crate::shard) fn fire_timer(&mut self, takes_clients: bool) -> Option<Instant> {
         let lead = self.lead.as_mut()?;
+        if !takes_clients {
+            lead.rules.last_outage = Some(Instant::now());
+        }
         if let Some(id) = lead.rules.timers.take_due() {
-            if !takes_clients {
-                lead.rules.used(id);
-            } else if self.machine.queue(id).and_then(|queue| lead.until_expiry(id, queue)) == Some(Duration::ZERO) {
+            if takes_clients
+                && self.machine.queue(id).and_then(|queue| lead.until_expiry(id, queue)) == Some(Duration::ZERO)
+            {
                 // What has expired by now is dead-lettered first. That sets a timer which has run out already.
                 lead.dispatch(self.shard, id, &self.machine, &*self.act);
                 lead.rules.timers.remove(id);

@@ -65,6 +65,18 @@ async fn a_queue_does_not_expire_while_a_node_runs_that_has_not_told_of_its_cons
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_has_all_its_time_after_an_outage_that_ends_before_its_timer() {
+    let (mut state, told, _) = shard_with(QueueAttributes { expires: Some(10_000), ..<_>::default() });
+    state.claim(1, 2, Claims::default());
+    tokio::time::advance(Duration::from_secs(9)).await;
+    state.fire_timer(false);
+    pass(&mut state, 9).await;
+    assert!(told.deserted.lock().unwrap().is_empty());
+    pass(&mut state, 2).await;
+    assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_that_expire_with_their_queue_are_removed_before_it_is_deleted() {
     let attributes = QueueAttributes { message_ttl: Some(900), expires: Some(900), ..<_>::default() };
     let (mut state, _, clock) = shard_with(attributes);
