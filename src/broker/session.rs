@@ -11,7 +11,7 @@
 //! | `rules.rs` | applies the rules of queues that need no leader |
 //! | `committing.rs` | commits transactions |
 //! | `replies.rs` | direct reply-to |
-//! | `lists.rs` | bounds the lists of queues that waiting publishes keep |
+//! | `lists.rs` | bounds the lists of queues that waiting publishes and commits keep |
 
 mod bindings;
 mod changing;
@@ -223,6 +223,11 @@ impl Session {
     }
 }
 
+/// Returns for how many queues these lists take memory.
+fn capacity(to: &Destinations) -> usize {
+    to.queues.capacity() + to.delayed.capacity()
+}
+
 impl SessionPort for Session {
     fn heard(&self) {
         self.heard.fetch_add(1, Ordering::AcqRel);
@@ -351,7 +356,6 @@ impl SessionPort for Session {
         self.node.shards.until_not_blocked().await;
         // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
         let route = |has_waited| self.queues_for(&message, partition, has_waited);
-        let capacity = |to: &Destinations| to.queues.capacity() + to.delayed.capacity();
         let (to, _place) = self.lists.keep(route, capacity).await?;
         self.count_published(&message);
         if is_reply(&message) {

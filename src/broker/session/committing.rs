@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use ferrymq_core::{Committed, Message, Refusal, Transaction};
 use ferrymq_queue::{Obstacle, QueueId, Target};
-use tokio::task::coop::consume_budget;
+use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
 
-use super::{Session, replies::is_reply};
+use super::{Session, capacity, replies::is_reply};
 use crate::{
     counters::Count,
     metadata::QueueLocation,
@@ -57,7 +57,7 @@ impl Session {
             if !publishes.is_empty() {
                 self.node.shards.until_not_blocked().await;
             }
-            let (plan, committed) = self.plan(publishes, &deliveries, &gone).await?;
+            let (plan, committed, _place) = self.plan(publishes, &deliveries, &gone).await?;
             self.node.shards.until_room(plan.published_to().into_iter()).await;
             deliveries = match self.node.transactions.attempt(plan, deliveries).await {
                 Ok(()) => return Ok(committed),
@@ -73,20 +73,23 @@ impl Session {
         Err(self.refusal_of_commit(Failure::Aborted))
     }
 
+    /// Routes the messages. A plan with long lists of queues comes with a place, which must be held as long as the plan: it can
+    /// take a thousand times the memory that was counted for its messages.
     async fn plan(
         &self,
         publishes: &Publishes,
         deliveries: &Deliveries,
         gone: &BTreeSet<QueueId>,
-    ) -> Result<(Plan, Committed), Refusal> {
+    ) -> Result<(Plan, Committed, Option<SemaphorePermit<'_>>), Refusal> {
         if let Some(queue) = self.node.catalogue.read(|catalogue| deliveries.stale(|shard| catalogue.is_lost(shard)))? {
             return Err(self.refusal_of_commit(Failure::Refused(Obstacle::NotHeld(queue))));
         }
         let mut plan = Plan::new(deliveries, self.node.local.settings.journal.segment_bytes)?;
-        let mut committed = Committed::default();
+        let (mut committed, mut place) = (Committed::default(), None);
         for (position, (message, partition)) in publishes.iter().enumerate() {
             consume_budget().await;
-            let found = self.destinations(message, *partition).await?;
+            let route = |has_waited: bool| self.queues_for(message, *partition, has_waited);
+            let found = self.lists.keep_together(&mut place, route, capacity).await?;
             let target = |is_delayed| move |(queue, shard)| (shard, Target { queue, is_delayed });
             let all = found.queues.into_iter().map(target(false)).chain(found.delayed.into_iter().map(target(true)));
             let targets: Vec<(u32, Target)> = all.filter(|(_, target)| !gone.contains(&target.queue)).collect();
@@ -96,7 +99,7 @@ impl Session {
                 self.add_to_plan(&mut plan, message, targets)?;
             }
         }
-        Ok((plan, committed))
+        Ok((plan, committed, place))
     }
 
     /// Logs get a message without its time to live: their shard does not know that they are logs, and would let it expire.

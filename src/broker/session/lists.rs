@@ -42,6 +42,24 @@ impl Lists {
             place = Some(self.0.acquire().await.map_err(|_| unavailable("the session is closing"))?);
         }
     }
+
+    /// Returns one of the lists of a transaction. They share one place: transactions that took several would wait for each other.
+    pub(super) async fn keep_together<'a, L, F>(
+        &'a self,
+        place: &mut Option<SemaphorePermit<'a>>,
+        route: impl Fn(bool) -> F,
+        capacity: fn(&L) -> usize,
+    ) -> Result<L, Refusal>
+    where
+        F: Future<Output = Result<L, Refusal>>,
+    {
+        if place.is_some() {
+            return route(false).await;
+        }
+        let (list, taken) = self.keep(route, capacity).await?;
+        *place = taken;
+        Ok(list)
+    }
 }
 
 #[cfg(test)]
@@ -68,5 +86,16 @@ mod tests {
         assert!(lists.keep(|_| ready(Ok(vec![0_u8; SHORT])), Vec::capacity).await.unwrap().1.is_none());
         kept.clear();
         assert_eq!(waits.await.unwrap().0.len(), 101);
+    }
+
+    #[tokio::test]
+    async fn the_long_lists_of_a_transaction_take_one_place() {
+        let lists = Lists::new();
+        let mut place = None;
+        for (length, taken) in [(SHORT, 0), (100, 1), (100, 1), (SHORT, 1)] {
+            let route = |_: bool| ready(Ok(vec![0_u8; length]));
+            assert_eq!(lists.keep_together(&mut place, route, Vec::capacity).await.unwrap().len(), length);
+            assert_eq!(lists.0.available_permits(), LONG_ONES - taken);
+        }
     }
 }
