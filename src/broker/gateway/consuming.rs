@@ -1,10 +1,10 @@
 //! Consumers attach, get deliveries and credit, settle, and detach.
 
-use ferrymq_core::{Confirmation, DeliveryId, Refusal, Settlement};
+use ferrymq_core::{DeliveryId, Refusal, Settlement};
 use ferrymq_queue::{QueueId, Unsettled};
 use tokio::sync::{Mutex, mpsc};
 
-use super::{Late, ShardClient, Waiter, complete};
+use super::{Late, ShardClient, Waiter};
 use crate::{
     link::{Attachment, Call, Notice, Reply},
     metadata::QueueLocation,
@@ -54,7 +54,8 @@ impl ShardClient {
         tracing::trace!(node = self.local.id(), shard, queue = queue.get(), ?messages, settlement = ?how, "settles");
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DropSettlement.strikes(20) {
-            return complete(vec![Waiter::Settled { queue, messages: held }], Confirmation::Stored, self.consumers());
+            let settled = vec![Waiter::Settled { queue, messages: held }];
+            return super::complete(settled, ferrymq_core::Confirmation::Stored, self.consumers());
         }
         let counts_failure = how == Settlement::Fail && self.catalogue.has_queue_rules();
         self.outbox(shard).push_with(self, |commands| {

@@ -1,6 +1,6 @@
 //! The leader deletes a queue. `gateway/deletion.rs` describes the whole way.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use ferrymq_queue::{DeleteIf, QueueId};
 use tokio::time::timeout;
@@ -45,7 +45,7 @@ impl Replicas {
     pub(super) async fn delete_deserted(&self, shard: u32, queue: QueueId, term: u64) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
-            tokio::time::sleep(Duration::from_millis(30)).await;
+            tokio::time::sleep(std::time::Duration::from_millis(30)).await;
         }
         let (waiter, told) = done();
         self.shards.put(shard, Some(waiter), |commands| {
