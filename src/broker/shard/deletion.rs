@@ -92,5 +92,6 @@ fn why_it_stays(replica: &Replica, queue: QueueId, only: Only) -> Option<Deletio
     if only.if_unused && counts.consumers > 0 {
         return Some(Deletion::InUse);
     }
-    (only.if_empty && counts.messages > 0).then_some(Deletion::NotEmpty { messages: counts.messages })
+    let messages = replica.group.machine().machine().remaining_in(queue);
+    (only.if_empty && messages > 0).then_some(Deletion::NotEmpty { messages })
 }

@@ -245,7 +245,7 @@ impl ShardState {
     /// term, or it has not heard of the queue, as a leader that was replaced and does not know that yet.
     pub(crate) fn left_in(&self, queue: QueueId, term: u64) -> Option<Option<u64>> {
         self.lead.as_ref().filter(|lead| lead.term == term)?;
-        let left = self.machine.queue(queue).map(ferrymq_queue::Queue::len);
+        let left = self.machine.queue(queue).map(|_| self.machine.remaining_in(queue));
         (left.is_some() || self.machine.is_gone(queue)).then_some(left)
     }
 

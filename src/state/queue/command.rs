@@ -69,7 +69,7 @@ pub(crate) fn decode_request(from: &mut Reader) -> Result<Request, Malformed> {
 /// What must hold for a queue to be deleted. It is looked at when the shard applies the command, and nothing comes between.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeleteIf {
-    /// There is no message in it, nor held by a consumer.
+    /// There is no message in it, nor held by a consumer, nor prepared for it by a transaction.
     pub empty: bool,
     /// The leader that was asked leads still: its term. Only that one knows who consumes, and whether anybody still waits.
     pub term: Option<u64>,

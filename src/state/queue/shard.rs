@@ -309,8 +309,7 @@ impl ShardMachine {
     }
 
     fn may_delete(&self, at: EntryMetadata, queue: QueueId, only: DeleteIf) -> bool {
-        let is_empty = || self.queues.get(&queue).is_none_or(Queue::is_empty);
-        only.term.is_none_or(|term| term == at.term) && (!only.empty || is_empty())
+        only.term.is_none_or(|term| term == at.term) && (!only.empty || self.remaining_in(queue) == 0)
     }
 
     fn purge(&mut self, queue: QueueId, upto: u64, except: &Numbers, effects: &mut Effects) {

@@ -130,6 +130,8 @@ pub struct Prepared {
     pub entry: u64,
     pub(crate) bytes: u32,
     pub(crate) settlements: Vec<Settle>,
+    /// How many messages it has for each queue.
+    pub(crate) messages: BTreeMap<QueueId, u32>,
 }
 
 /// The transactions of one run that were aborted before this shard had prepared them.

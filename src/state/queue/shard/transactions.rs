@@ -21,6 +21,16 @@ impl ShardMachine {
         self.transactions.committed.values().map(|(decision, time)| (decision, *time))
     }
 
+    /// Returns how many messages would be lost with a queue: its own, and those that transactions have prepared for it.
+    #[must_use]
+    pub fn remaining_in(&self, queue: QueueId) -> u64 {
+        if self.is_gone(queue) {
+            return 0;
+        }
+        let prepared = self.transactions.prepared.values().filter_map(|prepared| prepared.messages.get(&queue));
+        self.queues.get(&queue).map_or(0, Queue::len) + prepared.copied().map(u64::from).sum::<u64>()
+    }
+
     /// Returns how many messages would be lost with this shard. Once it has no queues, each unresolved transaction counts as one:
     /// other shards may still need its decision.
     #[must_use]
@@ -74,8 +84,12 @@ impl ShardMachine {
         }
         let entry = applying.at.entry;
         let bytes = u32::try_from(publishes.iter().map(Publish::size).sum::<usize>()).unwrap_or(u32::MAX);
+        let mut messages: BTreeMap<QueueId, u32> = BTreeMap::new();
+        for target in publishes.iter().flat_map(|publish| &publish.targets) {
+            *messages.entry(target.queue).or_default() += 1;
+        }
         self.entries.hold(entry, 1);
-        self.transactions.prepared.insert(id, Prepared { home, time: self.clock, entry, bytes, settlements });
+        self.transactions.prepared.insert(id, Prepared { home, time: self.clock, entry, bytes, settlements, messages });
         TransactionState::Prepared { entry }
     }
 

@@ -52,6 +52,26 @@ fn what_happens_to_a_locked_message_takes_effect_on_abort() {
 }
 
 #[test]
+fn a_queue_is_not_empty_while_messages_are_prepared_for_it() {
+    let (mut shard, only) = (Shard::new(), DeleteIf { empty: true, term: None });
+    let (committed, aborted) = (part(1, B, &["x", "y"]), part(2, C, &["z"]));
+    shard.put(A, &["a", "b"].map(message));
+    shard.write(|commands| {
+        commands.create(B);
+        commands.prepare(transaction(1), HOME, &committed);
+        commands.prepare(transaction(2), HOME, &aborted);
+    });
+    shard.write(|commands| [B, C].into_iter().for_each(|queue| commands.delete_if(queue, only)));
+    assert_eq!([B, C].map(|queue| shard.machine.remaining_in(queue)), [2, 1]);
+    shard.write(|commands| {
+        commands.decide(transaction(1), &[], &committed.publishes);
+        commands.abort(transaction(2));
+        commands.delete_if(C, only);
+    });
+    assert!(shard.bodies(B) == ["x", "y"] && shard.machine.is_gone(C));
+}
+
+#[test]
 fn the_first_decision_holds() {
     let (mut shard, part) = (Shard::new(), Part::default());
     let [early, late, committed] = [1, 2, 3].map(transaction);
