@@ -13,10 +13,34 @@ use super::ShardClient;
 
 /// Beyond so many queues, all revisions are forgotten, so that deleted queues leave nothing behind. Each is then sent once more.
 const REMEMBERED: usize = 100_000;
+/// Queues whose last check is cached, at most.
+const SLOTS: u64 = 1024;
 
 /// The last revision that this node has sent, by queue and shard.
 #[derive(Default)]
 pub(super) struct SentRevisions(Mutex<HashMap<(QueueId, u32), u64>>);
+
+/// A queue, its shard, and the generation of the catalogue.
+type CheckKey = (QueueId, u32, u64);
+
+/// A direct-mapped cache of the queues whose configuration needs no sending, with whether each has attributes. While the catalogue
+/// stays the same, it spares a publish the locks that all publishers share.
+pub(super) struct RecentChecks(Vec<Mutex<Option<(CheckKey, bool)>>>);
+
+impl RecentChecks {
+    pub(super) fn new() -> Self {
+        Self((0..SLOTS).map(|_| Mutex::new(None)).collect())
+    }
+
+    /// Returns the result of `check`, which runs unless that is cached. Other callers for the queue wait meanwhile.
+    fn get_or_check(&self, key: CheckKey, check: impl FnOnce() -> bool) -> bool {
+        let mut slot = self.0[(key.0.get() % SLOTS) as usize].lock().unwrap_or_else(PoisonError::into_inner);
+        match *slot {
+            Some((known, has_attributes)) if known == key => has_attributes,
+            _ => slot.insert((key, check())).1,
+        }
+    }
+}
 
 impl ShardClient {
     /// Puts a queue's configuration into the outbox, unless this node has sent that revision. Returns whether the queue has
@@ -25,6 +49,12 @@ impl ShardClient {
         if !self.catalogue.has_queue_rules() {
             return false;
         }
+        // The generation is read first, so that a change during the check leads to another.
+        let key = (queue, shard, self.catalogue.generation());
+        self.recent_checks.get_or_check(key, || self.configure_unless_sent(queue, shard))
+    }
+
+    fn configure_unless_sent(&self, queue: QueueId, shard: u32) -> bool {
         let Ok(Some(wanted)) = self.catalogue.read(|catalogue| catalogue.configuration(queue)) else { return false };
         let has_attributes = !wanted.attributes.is_empty();
         // Held until the command is in the outbox: the message of another publisher must not overtake it.
@@ -52,4 +82,20 @@ pub(crate) fn queue_config(catalogue: &Catalogue, queue: QueueId, wanted: &Confi
         name: QueueName::new(name).ok()?,
         attributes: wanted.attributes.clone(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_holds_only_for_its_queue_shard_and_generation() {
+        let (queue, of_same_slot) = (QueueId::MIN, QueueId::new(1 + SLOTS).unwrap());
+        for other in [(of_same_slot, 1, 1), (queue, 2, 1), (queue, 1, 2)] {
+            let checks = RecentChecks::new();
+            assert!(!checks.get_or_check((queue, 1, 1), || false));
+            assert!(!checks.get_or_check((queue, 1, 1), || true), "it is cached");
+            assert!(checks.get_or_check(other, || true), "{other:?}");
+        }
+    }
 }

@@ -14,7 +14,9 @@ use tokio::{
 };
 
 use super::{
-    Backlog, Consumers, Outbox, Submit, Telling, Waiter, complete, configuring::SentRevisions, consuming::AllPutOff,
+    Backlog, Consumers, Outbox, Submit, Telling, Waiter, complete,
+    configuring::{RecentChecks, SentRevisions},
+    consuming::AllPutOff,
     done, missed,
 };
 use crate::{
@@ -38,6 +40,7 @@ pub(crate) struct ShardClient {
     backlog: Arc<Backlog>,
     consumers: Consumers,
     pub(super) sent_revisions: SentRevisions,
+    pub(super) recent_checks: RecentChecks,
     pub(crate) all_put_off: AllPutOff,
     pub(crate) telling: Telling,
     /// Why publishers wait, where they do.
@@ -54,6 +57,7 @@ impl ShardClient {
             backlog: Backlog::new(local.settings.journal.segment_bytes),
             consumers: Consumers::new(Memory::new(local.settings.memory_high_water / FOR_WINDOWS)),
             sent_revisions: SentRevisions::default(),
+            recent_checks: RecentChecks::new(),
             all_put_off: AllPutOff::default(),
             telling: Telling::default(),
             blocked: watch::channel(None).0,

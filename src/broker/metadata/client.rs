@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -34,6 +37,8 @@ pub(crate) struct CatalogueClient {
     pub(super) admission: Admission,
     /// Shared with the replica's machine.
     pub(super) has_queue_rules: OnceLock<Arc<AtomicBool>>,
+    /// Shared with the replica's machine.
+    generation: OnceLock<Arc<AtomicU64>>,
 }
 
 /// The catalogue's replica, once this node is in a cluster.
@@ -58,6 +63,14 @@ impl CatalogueClient {
             replica: OnceLock::new(),
             admission: Admission::new(),
             has_queue_rules: OnceLock::new(),
+            generation: OnceLock::new(),
+        })
+    }
+
+    /// Returns a number that rises whenever this copy changes. Only the first call locks the catalogue.
+    pub(crate) fn generation(&self) -> u64 {
+        self.replica.get().map_or(0, |open| {
+            self.generation.get_or_init(|| open.group.machine().generation.clone()).load(Ordering::Acquire)
         })
     }
 

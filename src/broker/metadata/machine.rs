@@ -4,7 +4,7 @@ use std::{
     ops::{Deref, DerefMut},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -22,6 +22,8 @@ pub(crate) struct CatalogueMachine {
     users: watch::Sender<u64>,
     /// Whether the cluster has the level of queue rules. Publishers read it without a lock.
     pub(super) has_queue_rules: Arc<AtomicBool>,
+    /// Rises with each command and snapshot, before the catalogue is unlocked. Publishers read it without a lock.
+    pub(super) generation: Arc<AtomicU64>,
 }
 
 impl CatalogueMachine {
@@ -33,6 +35,7 @@ impl CatalogueMachine {
                 applied,
                 users: watch::channel(0).0,
                 has_queue_rules: Arc::default(),
+                generation: Arc::default(),
             },
             watch,
         )
@@ -62,7 +65,8 @@ impl CatalogueMachine {
         postcard::from_bytes(answer)
     }
 
-    fn note_level(&self) {
+    fn note_change(&self) {
+        self.generation.fetch_add(1, Ordering::Release);
         self.has_queue_rules.store(self.catalogue.level >= LEVEL_OF_QUEUE_RULES, Ordering::Release);
     }
 
@@ -89,7 +93,7 @@ impl DerefMut for CatalogueMachine {
 impl Machine for CatalogueMachine {
     fn apply(&mut self, at: Applied, command: Bytes, _freed: &mut Vec<u64>) -> Bytes {
         let answer = self.state.apply(at.index, &command);
-        self.note_level();
+        self.note_change();
         if !self.state.is_outgrown() {
             self.applied.send_replace(at.index);
         }
@@ -108,7 +112,7 @@ impl Machine for CatalogueMachine {
 
     fn restore(&mut self, from: &mut StateReader) -> Result<(), String> {
         self.state.take(&from.whole()?)?;
-        self.note_level();
+        self.note_change();
         self.applied.send_modify(|_| ());
         self.notify_of_users();
         Ok(())
