@@ -14,6 +14,8 @@ use crate::metadata::{find_queues, finish_walk};
 
 /// Queues that share one body at most, so that the command of the largest message still fits into an entry.
 const SHARING_A_BODY: usize = 1024;
+/// Queues that are looked up while the catalogue is locked once.
+const LOOKUPS_AT_ONCE: usize = 128;
 
 impl ShardClient {
     /// Puts a message into its destinations, of which there is at least one. The partition that its publisher named is kept, as it
@@ -49,17 +51,26 @@ impl ShardClient {
         matches!(self.catalogue.read(|catalogue| catalogue.log(queue)), Ok(Some(_)))
     }
 
+    fn has_log_among(&self, queues: &[(QueueId, u32)]) -> bool {
+        self.catalogue
+            .read(|catalogue| queues.iter().any(|(queue, _)| catalogue.log(*queue).is_some()))
+            .unwrap_or(false)
+    }
+
     /// Puts one body into each shard. Logs get their own, and so do all queues below level 9. The caller has waited for the room of
     /// the first; each other one waits here, or a large message for many queues would take all memory.
     async fn put_copies(&self, message: &Message, to: &Destinations, several: &Arc<Several>) {
         let may_share = self.catalogue.has_queue_rules();
         let mut alone = Vec::with_capacity(if may_share { 0 } else { to.queues.len() });
         let mut shared = BTreeMap::<u32, Vec<Target>>::new();
-        for (queue, shard) in to.queues.iter().copied() {
-            if may_share && !self.is_log(queue) {
-                shared.entry(shard).or_default().push(queue.into());
-            } else {
-                alone.push((queue, shard));
+        for queues in to.queues.chunks(LOOKUPS_AT_ONCE) {
+            let all_share = may_share && !self.has_log_among(queues);
+            for (queue, shard) in queues.iter().copied() {
+                if all_share || (may_share && !self.is_log(queue)) {
+                    shared.entry(shard).or_default().push(queue.into());
+                } else {
+                    alone.push((queue, shard));
+                }
             }
         }
         for (queue, shard) in to.delayed.iter().copied() {
