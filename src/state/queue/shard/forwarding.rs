@@ -55,6 +55,16 @@ impl ShardMachine {
         self.outbound.origins.values().map(|origin| origin.pinned.messages).sum()
     }
 
+    /// Returns how many dead letters a queue with `at-least-once` keeps until they have arrived. It is not empty while it has any:
+    /// its deletion drops those without a route.
+    #[must_use]
+    pub fn kept_dead_letters(&self, queue: QueueId) -> u64 {
+        let (Some(origin), Some(stored)) = (self.outbound.origins.get(&queue), self.queues.get(&queue)) else {
+            return 0;
+        };
+        if stored.config().is_some_and(QueueConfig::retries) { origin.pinned.messages } else { 0 }
+    }
+
     pub(super) fn route(&mut self, routes: Routes, effects: &mut Effects) {
         let Routes { due: Due { origin: queue, version, is_delayed }, source, letters } = routes;
         if self.outbound.origins.get(&queue).is_none_or(|origin| origin.version != version) {

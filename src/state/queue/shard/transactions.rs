@@ -21,14 +21,16 @@ impl ShardMachine {
         self.transactions.committed.values().map(|(decision, time)| (decision, *time))
     }
 
-    /// Returns how many messages would be lost with a queue: its own, and those that transactions have prepared for it.
+    /// Returns how many messages would be lost with a queue: its own, the dead letters that it keeps, and those that transactions
+    /// have prepared for it.
     #[must_use]
     pub fn remaining_in(&self, queue: QueueId) -> u64 {
         if self.is_gone(queue) {
             return 0;
         }
         let prepared = self.transactions.prepared.values().filter_map(|prepared| prepared.messages.get(&queue));
-        self.queues.get(&queue).map_or(0, Queue::len) + prepared.copied().map(u64::from).sum::<u64>()
+        let stored = self.queues.get(&queue).map_or(0, Queue::len) + self.kept_dead_letters(queue);
+        stored + prepared.copied().map(u64::from).sum::<u64>()
     }
 
     /// Returns how many messages would be lost with this shard. Once it has no queues, each unresolved transaction counts as one:

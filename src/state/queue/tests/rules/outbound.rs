@@ -70,6 +70,23 @@ fn an_unroutable_dead_letter_is_kept_only_while_its_queue_says_at_least_once() {
 }
 
 #[test]
+fn a_queue_is_not_empty_until_the_dead_letters_that_it_keeps_have_arrived() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    let stays = |shard: &mut Shard| {
+        shard.write(|commands| commands.delete_if(A, DeleteIf { empty: true, term: None }));
+        shard.machine.queue(A).is_some()
+    };
+    route(&mut source, &[]);
+    assert_eq!((source.bodies(A).len(), source.machine.kept_dead_letters(A)), (0, 2));
+    assert!(stays(&mut source), "they have no route");
+    source.time += 30_000;
+    route(&mut source, &[B.into()]);
+    assert!(stays(&mut source), "they are on their way");
+    forward(&mut source, &mut target, B);
+    assert!(!stays(&mut source));
+}
+
+#[test]
 fn reject_publish_dlx_refuses_and_dead_letters() {
     let mut source = Shard::with(A, |it| {
         at_least_once(it);
