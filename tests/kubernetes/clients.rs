@@ -2,10 +2,8 @@
 
 use std::env;
 
+use crate::programs;
 use crate::world::World;
-
-#[path = "../clients/programs.rs"]
-mod programs;
 
 #[tokio::test]
 #[ignore = "needs a Kubernetes: cargo xtask test kubernetes"]

@@ -241,12 +241,17 @@ fn process(pod: &Pod) -> u32 {
     let container = container_of(pod);
     let id = container.as_deref().and_then(|id| id.strip_prefix("containerd://"));
     let id = id.expect("the pod has a container that runs");
-    let state = PathBuf::from(env::var_os("FERRYMQ_CLUSTER_STATE").expect("the nodes are on this machine"));
-    let socket = state.join(node).join("containerd.sock");
-    let tasks = run(Command::new("ctr").arg("--address").arg(socket).args(["--namespace", "k8s.io", "tasks", "list"]));
+    let tasks = ctr(node, &["tasks", "list"]);
     let task =
         tasks.lines().find(|line| line.starts_with(id)).unwrap_or_else(|| panic!("{name} does not run:\n{tasks}"));
     task.split_whitespace().nth(1).and_then(|pid| pid.parse().ok()).expect("the second column is the process")
+}
+
+/// Runs `ctr` against the containerd of a node, and returns what it prints.
+pub(crate) fn ctr(node: &str, arguments: &[&str]) -> String {
+    let state = PathBuf::from(env::var_os("FERRYMQ_CLUSTER_STATE").expect("the nodes are on this machine"));
+    let socket = state.join(node).join("containerd.sock");
+    run(Command::new("ctr").arg("--address").arg(socket).args(["--namespace", "k8s.io"]).args(arguments))
 }
 
 fn run(command: &mut Command) -> String {

@@ -7,6 +7,7 @@
 //! | `alone/` | what breaks machines, Kubernetes or the operator, and what measures |
 //! | `own_operator/` | an operator is killed at any moment |
 //! | `clients.rs` | unmodified clients of RabbitMQ, in Python and Java |
+//! | `shop.rs` | the pods of the shop take orders |
 //! | `volume_loss.rs` | a broker loses its volume; then the others restart |
 //! | `rolling.rs` | brokers are restarted one after the other, when it is time |
 //! | `scaling.rs` | more brokers, fewer, none |
@@ -101,8 +102,11 @@ mod metrics;
 mod own_operator;
 mod plugin;
 mod power_loss;
+#[path = "../clients/programs.rs"]
+mod programs;
 mod rolling;
 mod scaling;
+mod shop;
 mod storage;
 mod store;
 mod store_faults;
