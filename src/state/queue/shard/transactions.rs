@@ -33,14 +33,13 @@ impl ShardMachine {
         stored + prepared.copied().map(u64::from).sum::<u64>()
     }
 
-    /// Returns how many messages would be lost with this shard. Once it has no queues, each unresolved transaction counts as one:
-    /// other shards may still need its decision.
+    /// Returns how many messages would be lost with this shard. It is at least one while a transaction is unresolved: other shards
+    /// may still need its decision, and the catalogue may have dropped the queues that are still here.
     #[must_use]
     pub fn remaining(&self) -> u64 {
         let unresolved = self.transactions.prepared.len() + self.transactions.committed.len();
-        let own: u64 =
-            if self.queues.is_empty() { unresolved as u64 } else { self.queues.values().map(Queue::len).sum() };
-        own + self.outbound()
+        let stored: u64 = self.queues.values().map(Queue::len).sum();
+        (stored + self.outbound()).max(u64::from(unresolved > 0))
     }
 
     pub(super) fn commit(

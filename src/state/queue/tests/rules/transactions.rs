@@ -85,9 +85,11 @@ fn the_first_decision_holds() {
 }
 
 #[test]
-fn a_home_without_queues_is_needed_until_it_forgets_its_decision() {
+fn a_home_without_messages_is_needed_until_it_forgets_its_decision() {
     let (mut shard, id) = (Shard::new(), transaction(1));
     shard.write(|commands| commands.prepare(id, HOME, &Part::default()));
+    shard.write(|commands| commands.create(A));
+    assert_eq!(shard.machine.remaining(), 1, "it has an empty queue");
     shard.write(|commands| [A, B, C].into_iter().for_each(|queue| commands.delete(queue)));
     assert_eq!(shard.machine.remaining(), 1);
     shard.write(|commands| commands.decide(id, &[], &[]));
