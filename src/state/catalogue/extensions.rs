@@ -58,6 +58,8 @@ sections! {
     6 => policies: BTreeMap<String, HostPolicies>,
     7 => hosts: BTreeMap<String, HostRecord>,
     8 => users: BTreeMap<String, UserLimits>,
+    /// By virtual host: the last queue number that was given before it was added.
+    9 => queues_before_host: BTreeMap<String, u64>,
 }
 
 impl Catalogue {

@@ -1,6 +1,7 @@
 //! Virtual hosts, and their settings.
 
 use ferrymq_core::{QueueType, VirtualHostName};
+use ferrymq_queue::QueueId;
 use serde::{Deserialize, Serialize};
 
 use crate::{Answer, Catalogue, apply::precondition, managed::is_managed};
@@ -34,6 +35,11 @@ impl Catalogue {
     /// Returns whether the cluster's spec names a virtual host.
     pub fn is_managed_host(&self, host: &str) -> bool {
         self.extensions.hosts.get(host).is_some_and(|record| record.managed)
+    }
+
+    /// Returns whether a queue was declared before the virtual host that has this name now, and so was never in it.
+    pub fn predates_host(&self, queue: QueueId, host: &str) -> bool {
+        self.extensions.queues_before_host.get(host).is_some_and(|last| queue.get() <= *last)
     }
 
     /// Returns how many queues a virtual host has, without those of delayed exchanges.
@@ -81,10 +87,18 @@ impl Catalogue {
 
     pub(crate) fn put_host(&mut self, name: String, settings: HostSettings) -> Answer {
         self.unless_host_changes(&name, settings).unwrap_or_else(|| {
-            self.add_virtual_host(&name);
-            self.extensions.hosts.insert(name, HostRecord { settings, managed: false });
+            self.insert_host(name, HostRecord { settings, managed: false });
             Answer::Done
         })
+    }
+
+    /// Sets the record of a virtual host, and adds the host where it is new.
+    pub(crate) fn insert_host(&mut self, name: String, record: HostRecord) {
+        if !self.records.virtual_hosts.contains_key(&name) {
+            self.extensions.queues_before_host.insert(name.clone(), self.records.next_queue);
+            self.add_virtual_host(&name);
+        }
+        self.extensions.hosts.insert(name, record);
     }
 
     /// Returns the answer where a virtual host is gone already, or may not be deleted.
@@ -123,6 +137,7 @@ impl Catalogue {
             self.index_policies();
         }
         self.extensions.hosts.remove(host);
+        self.extensions.queues_before_host.remove(host);
         self.records.virtual_hosts.remove(host);
         self.routes.remove(host);
         self.partitions.remove_host(host);

@@ -66,8 +66,7 @@ impl Catalogue {
         before.iter().map(identity).filter(|it| !named.contains(it)).for_each(|it| self.remove_policy(it));
         self.extensions.hosts.retain(|_, record| !record.managed);
         for (name, settings) in wanted.virtual_hosts {
-            self.add_virtual_host(&name);
-            self.extensions.hosts.insert(name, HostRecord { settings, managed: true });
+            self.insert_host(name, HostRecord { settings, managed: true });
         }
         wanted.policies.into_iter().for_each(|policy| self.insert_policy(policy, true));
         self.index_policies();

@@ -107,7 +107,11 @@ impl Forwarder {
             Err(Refusal::Precondition { .. }) => return Some(Vec::new()),
             Err(_) => return None,
         };
-        if died_in.is_some() {
+        if let Some(config) = died_in {
+            // After the walk, during which the name may have gone to another virtual host.
+            if catalogue.read(|catalogue| catalogue.predates_host(origin, config.virtual_host.as_str())).ok()? {
+                return Some(Vec::new());
+            }
             let closes_cycle = |catalogue: &Catalogue, queue: QueueId| {
                 catalogue.queue_by_id(queue).is_some_and(|(_, name, _)| is_cycle(message, name))
             };

@@ -89,6 +89,33 @@ fn a_deleted_virtual_host_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_virtual_host_that_is_added_again_does_not_inherit_earlier_queues() {
+    let declare = |machine: &mut StateMachine| {
+        let command = Command::DeclareQueue {
+            virtual_host: "v".into(),
+            name: "q".into(),
+            durable: true,
+            auto_delete: false,
+            exclusive: None,
+            mirrors: None,
+        };
+        accept(machine, command);
+        QueueId::new(machine.catalogue.records.next_queue).unwrap()
+    };
+    for again in [host("v", None, None), managed(&["v"], Vec::new())] {
+        let machine = &mut formed([host("v", None, None)]);
+        let old = declare(machine);
+        accept(machine, host("v", None, Some(9)));
+        assert!(!machine.catalogue.predates_host(old, "v"), "only its settings have changed");
+        accept(machine, Command::DeleteVirtualHost { name: "v".into() });
+        accept(machine, again);
+        let new = declare(machine);
+        let copy = copy_of(machine);
+        assert_eq!([old, new].map(|id| copy.catalogue.predates_host(id, "v")), [true, false]);
+    }
+}
+
+#[test]
 fn topic_permissions_match_keys_with_names_taken_literally_until_they_are_taken_away() {
     assert_eq!(limits("/").check("a.b"), Ok(()));
     let machine = &mut copy_of(&formed([user("/", limits("/"))]));
