@@ -14,6 +14,7 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
         let failed_before = if is_forced || self.is_shutting_down() { 0 } else { self.wire.sent() };
         let mut back = Vec::new();
         for channel in channels {
+            let failed_before = if channel.unsettled.is_excused { 0 } else { failed_before };
             back.extend(channel.unsettled.iter().map(|sent| (sent.id, sent.position < failed_before)));
             back.extend(channel.held.iter().map(|(_, delivery)| (delivery.id, false)));
         }

@@ -92,6 +92,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             }
         }
         if let Some(timeout) = closing {
+            channel.unsettled.is_excused = true;
             self.close_timed_out(number, timeout);
         } else if !late.is_empty() {
             self.cancel_timed_out(number, &late);

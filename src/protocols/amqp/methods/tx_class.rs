@@ -60,6 +60,8 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         let channel = connection.channel(number)?;
         channel.publishing = false;
         let settled = channel.unsettled.end_commit();
+        // A worker tries again for as long as a queue is full, which must not use up the attempts of all that it has prefetched.
+        channel.unsettled.is_excused = matches!(committed, Err(Refusal::Precondition { .. }));
         let Committed { unroutable } = committed.map_err(not_committed)?;
         for (_, message) in mandatory.into_iter().filter(|(position, _)| unroutable.binary_search(position).is_ok()) {
             basic_publish::return_unroutable(connection, number, message);

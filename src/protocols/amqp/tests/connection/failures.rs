@@ -77,3 +77,15 @@ async fn nothing_fails_because_another_shard_has_no_leader() {
     assert_eq!(client.connection_closed().await.0, 541);
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_a_queue_refuses_a_commit() {
+    let broker = FakeBroker::new();
+    let mut client = with_delivery(&broker).await;
+    broker.refuse_commits(Refusal::Precondition { reason: "a queue is full".into() });
+    client.ask(1, TxSelect {}).await;
+    client.publish(1, "out", b"m").await;
+    client.send(1, TxCommit {}).await;
+    assert_eq!(client.channel_closed(1).await.0, 406);
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}

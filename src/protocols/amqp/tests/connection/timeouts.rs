@@ -45,7 +45,7 @@ async fn a_get_that_times_out_closes_the_channel() {
     client.ask(1, BasicGet::default()).await;
     client.content(1).await;
     assert_eq!(client.precondition_failed(1).await, TIMED_OUT);
-    assert_eq!(broker.depth("q"), Some((1, 0)));
+    assert_eq!((broker.depth("q"), broker.failures()), (Some((1, 0)), vec![]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -57,7 +57,7 @@ async fn an_acknowledgement_that_is_not_committed_in_time_closes_the_channel() {
     client.delivered(1).await;
     client.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
     assert_eq!(client.precondition_failed(1).await, TIMED_OUT);
-    assert_eq!(broker.depth("q"), Some((1, 0)));
+    assert_eq!((broker.depth("q"), broker.failures()), (Some((1, 0)), vec![]));
 }
 
 #[tokio::test(start_paused = true)]
