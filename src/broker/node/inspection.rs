@@ -21,7 +21,7 @@ pub struct ReplicaState {
     pub leading: bool,
     /// It stopped for good.
     pub failed: bool,
-    /// The latest stamp since the shard first had rules, in milliseconds since 1970; else 0.
+    /// The shard's time or, if later, the last deadline of its messages, in milliseconds since 1970; 0 until it has rules.
     pub time: u64,
     /// Messages that transactions have locked.
     pub locked: usize,
@@ -110,7 +110,7 @@ fn state_of_shard(shard: u32, group: &Group<ShardState>) -> ReplicaState {
     let state = group.machine();
     let machine = state.machine();
     ReplicaState {
-        time: machine.now(0),
+        time: machine.now(machine.last_deadline().unwrap_or(0)),
         locked: machine.queues().map(|(_, queue)| queue.locked().count()).sum(),
         prepared: machine.prepared().count(),
         decided: machine.committed().count(),

@@ -1,4 +1,4 @@
-//! The queues that upkeep makes, deletes and clears in the shards that this node leads.
+//! The queues that upkeep makes, deletes and clears in the shards that this node leads, and the time of these shards.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,14 +6,17 @@ use std::{
 };
 
 use ferrymq_queue::QueueId;
-use ferrymq_replication::NodeId;
+use ferrymq_replication::{NodeId, task};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::Replicas;
+use super::{Replica, Replicas};
 use crate::gateway::Outbox;
 
 /// Queues that are gone are remembered one by one up to so many a shard.
 const GONE_REMEMBERED: usize = 1000;
+/// Milliseconds by which a shard's time must be ahead to be set back. Clocks that count as one differ by up to ten seconds, and a
+/// stamp may be ten more ahead of its clock.
+const REWIND_BEYOND: u64 = 30_000;
 
 /// The shards in which what a step of upkeep has put has not taken effect. It puts nothing more there: a leader may commit nothing
 /// and not pause, as the only mirror on a full disk. The same would be found each time, and all of it kept.
@@ -84,8 +87,14 @@ impl Replicas {
             let all_made = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED);
             self.forget_gone(&replica, gone);
             self.note_consumers(shard, &replica);
-            if under_way.goes_to(shard) || (to_make.is_empty() && to_delete.is_empty() && all_made.is_none()) {
+            let rewind = self.rewind_for(&replica);
+            let is_settled = to_make.is_empty() && to_delete.is_empty() && all_made.is_none() && rewind.is_none();
+            if under_way.goes_to(shard) || is_settled {
                 continue;
+            }
+            if let Some((term, time)) = rewind {
+                tracing::warn!(shard, "a shard's time is far ahead, and is set back; check the clocks of the brokers");
+                self.shards.put(shard, None, |commands| commands.rewind(term, time));
             }
             for queue in to_make {
                 self.shards.put(shard, None, |commands| commands.create(queue));
@@ -100,6 +109,15 @@ impl Replicas {
             }
             under_way.note(&self.shards.outbox(shard));
         }
+    }
+
+    /// Returns the leader's term and the latest time that it can be, where the shard's time is far ahead of that.
+    fn rewind_for(&self, replica: &Replica) -> Option<(u64, u64)> {
+        // A catalogue that was restored or recovered may have a lower level than its shards.
+        let term = replica.serves().filter(|_| self.catalogue.has_queue_rules())?;
+        let stamped = replica.group.machine().machine().now(0);
+        let time = task::time_of_day().saturating_add_signed(self.peers.ahead()?);
+        (stamped.saturating_sub(time) > REWIND_BEYOND).then_some((term, time))
     }
 }
 

@@ -98,6 +98,10 @@ pub(crate) enum Operation {
     Forget(TransactionId),
     /// The rest of the request is from the tail of a backup, and nothing of it is refused.
     Replayed,
+    Rewind {
+        term: u64,
+        time: u64,
+    },
 }
 
 /// All of these need level 9.
@@ -126,6 +130,12 @@ impl CommandWriter {
                 self.operation(&Operation::Remove { queue, term, reason, messages: Numbers::of(messages) }, &[]);
             }
         }
+    }
+
+    /// Sets the shard's time back to this one, in milliseconds since 1970, or to the stamp of its entry where that is later. It has
+    /// no effect in another term.
+    pub fn rewind(&mut self, term: u64, time: u64) {
+        self.operation(&Operation::Rewind { term, time }, &[]);
     }
 
     /// At the source: records where outbound messages go. It has no effect where others of their queue were routed since they were

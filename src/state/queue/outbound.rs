@@ -17,9 +17,9 @@ pub(crate) mod batch;
 pub(crate) mod flow;
 pub(crate) mod letter;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
-use ferrymq_pages::{PageStore, Table};
+use ferrymq_pages::{At, PageStore, Table};
 use ferrymq_wire::{Fields, Malformed, Write};
 
 use self::letter::{Letter, Schedule};
@@ -99,6 +99,20 @@ impl Outbound {
         let origin = self.pin(&letter, entries);
         origin.config.get_or_insert_with(|| config.clone());
         origin.dead.insert(letter.time, letter);
+    }
+
+    /// Follows the shard's time back: dead letters that were due stay so, and the others wait for as long as they had left.
+    pub(crate) fn rewind(&mut self, from: u64, to: u64) {
+        for origin in self.origins.values_mut().filter(|origin| origin.dead.last_due().is_some_and(|due| due > to)) {
+            let before = mem::replace(&mut origin.dead, Schedule::new(self.pages.clone()));
+            for letter in before.rows.iter_from(At::FIRST) {
+                let left = letter.due().saturating_sub(from);
+                origin.dead.insert(letter.due().min(to) + left, letter);
+            }
+            // Routes that are on their way name letters by their old keys.
+            self.sequence += 1;
+            origin.version = self.sequence;
+        }
     }
 
     /// Appends a copy of a letter to a flow.

@@ -274,6 +274,21 @@ impl Runs {
         self.runs.look(self.find(number), |run| run.time)
     }
 
+    /// Lets the last messages, as far as they are stamped after this time, count as having come at it.
+    pub(crate) fn rewind(&mut self, time: u64) {
+        // Only live runs are the same on every replica.
+        let mut next = self.runs.last_that(|run| run.live > 0 && run.time <= time).map_or(0, |run| run.end());
+        let restamp = |run: &mut Run| {
+            run.time = run.time.min(time);
+            run.end()
+        };
+        while let Some(end) = self.runs.update(self.find(next), restamp) {
+            next = end;
+        }
+        // A search goes by a copy of each page's first row, which is renewed when the page is packed.
+        self.runs.close();
+    }
+
     pub(crate) fn unpacked_pages(&self) -> usize {
         self.runs.unpacked_pages()
     }

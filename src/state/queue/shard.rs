@@ -74,7 +74,8 @@ pub struct ShardMachine {
     pages: Option<Arc<dyn PageStore>>,
     open_pages: OpenPages,
     is_outgrown: bool,
-    /// The latest time of an entry. It is 0 until the state has something of level 9, as earlier formats do not save it.
+    /// The latest time of an entry since the last rewind. It is 0 until the state has something of level 9, as earlier formats do
+    /// not save it.
     clock: u64,
     results: Results,
     outbound: Outbound,
@@ -243,10 +244,17 @@ impl ShardMachine {
     }
 
     /// Returns the time by which this shard's deadlines go, where the clock shows `wall`: it is never before an entry that was applied
-    /// since the shard first had rules. Both are milliseconds since 1970.
+    /// since the shard first had rules, or was last [rewound](crate::CommandWriter::rewind). Both are milliseconds since 1970.
     #[must_use]
     pub fn now(&self, wall: u64) -> u64 {
         self.clock.max(wall)
+    }
+
+    /// Returns the latest time at which a message expires or a delayed one is due. It goes through all messages of queues with rules.
+    #[must_use]
+    pub fn last_deadline(&self) -> Option<u64> {
+        let delayed = self.outbound.origins.values().filter_map(|origin| origin.delayed.last_due());
+        self.queues.values().filter_map(Queue::last_expiry).chain(delayed).max()
     }
 
     fn advance_clock(&mut self, at: EntryMetadata) {

@@ -223,6 +223,16 @@ impl Queue {
         self.runs.time_of(number)
     }
 
+    pub(crate) fn last_expiry(&self) -> Option<u64> {
+        let rules = self.rules()?;
+        let messages = std::iter::successors(self.next(0), |number| self.next(number + 1));
+        messages.filter_map(|number| rules.expiry_of(number)).max()
+    }
+
+    pub(crate) fn rewind(&mut self, time: u64) {
+        self.runs.rewind(time);
+    }
+
     pub(crate) fn use_ordinal(&mut self, entry: u64) -> Location {
         self.runs.use_ordinal(entry)
     }

@@ -67,9 +67,11 @@ fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Opt
         Operation::Finish(decision) if !(has(&decision.home) && decision.votes.iter().all(has)) => {
             Some(Operation::Abort(decision.id))
         }
-        Operation::Decide { .. } | Operation::Finish(_) | Operation::Abort(_) | Operation::Forward { .. } => {
-            Some(operation)
-        }
+        Operation::Decide { .. }
+        | Operation::Finish(_)
+        | Operation::Abort(_)
+        | Operation::Forward { .. }
+        | Operation::Rewind { .. } => Some(operation),
         // The rules may be newer than the catalogue that is restored, which sends its own.
         Operation::Configure { .. }
         | Operation::Fail { .. }

@@ -118,6 +118,10 @@ impl Schedule {
         self.rows.remove(at)
     }
 
+    pub(crate) fn last_due(&self) -> Option<u64> {
+        self.rows.last_that(|_| true).as_ref().map(Letter::due)
+    }
+
     pub(super) fn next_due(&self) -> Option<u64> {
         self.rows.look(At::FIRST, Letter::due)
     }

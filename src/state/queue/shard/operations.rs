@@ -72,6 +72,7 @@ impl ShardMachine {
             Operation::Fail { term: Some(term), .. }
             | Operation::Remove { term, .. }
             | Operation::Held { term, .. }
+            | Operation::Rewind { term, .. }
                 if term != applying.at.term => {}
             Operation::Configure { queue, config, replaces } => {
                 self.configure(queue, config.into(), replaces, applying.effects)
@@ -105,8 +106,23 @@ impl ShardMachine {
             Operation::Inquire(id) => return answer(id, self.inquire(id)),
             Operation::Forget(id) => drop(self.transactions.committed.remove(&id)),
             Operation::Replayed => applying.is_replayed = true,
+            Operation::Rewind { time, .. } => self.rewind(time.max(applying.at.time).max(1), applying.effects),
         }
         None
+    }
+
+    /// Times of expiry and the due times of delayed messages stay as they are, so a wrong rewind brings none of them forward.
+    fn rewind(&mut self, time: u64, effects: &mut Effects) {
+        if time >= self.clock {
+            return;
+        }
+        let before = mem::replace(&mut self.clock, time);
+        // A queue's delay needs the times of arrival in order. Logs have no configuration, and keep theirs.
+        for queue in self.queues.values_mut().filter(|queue| queue.config().is_some()) {
+            queue.rewind(time);
+        }
+        self.outbound.rewind(before, time);
+        effects.has_outbound = true;
     }
 
     fn configure(&mut self, queue: QueueId, config: Arc<QueueConfig>, replaces: Option<u64>, effects: &mut Effects) {

@@ -87,6 +87,23 @@ fn a_queue_is_not_empty_until_the_dead_letters_that_it_keeps_have_arrived() {
 }
 
 #[test]
+fn after_a_rewind_dead_letters_stay_due_and_retries_wait_for_what_they_had_left() {
+    let (mut source, mut target) = (Shard::with(A, at_least_once), Shard::new());
+    source.time = 3_600_000;
+    source.put(A, &["retried", "a", "b"].map(message));
+    source.write(|commands| commands.discard(A, &[1]));
+    route(&mut source, &[]);
+    source.write(|commands| commands.discard(A, &[2, 3]));
+    source.time = 2000;
+    source.write(|commands| commands.rewind(1, 2000));
+    assert!(source.machine.scheduled().eq([(A, 0)]));
+    route(&mut source, &[B.into()]);
+    forward(&mut source, &mut target, B);
+    assert_eq!(target.bodies(B), ["a", "b"]);
+    assert!(source.machine.scheduled().eq([(A, 32_000)]));
+}
+
+#[test]
 fn reject_publish_dlx_refuses_and_dead_letters() {
     let mut source = Shard::with(A, |it| {
         at_least_once(it);

@@ -129,6 +129,25 @@ fn a_message_waits_for_the_delay_of_its_queue_and_counts_towards_its_length() {
 }
 
 #[test]
+fn delay_and_time_to_live_go_by_the_right_time_after_a_rewind() {
+    let mut shard = Shard::with(A, |it| (it.delay, it.message_ttl) = (Some(50), Some(10)));
+    shard.time = 3_600_000;
+    shard.put(A, &[message("stamped ahead")]);
+    shard.time = 2000;
+    shard.write(|commands| commands.rewind(2, 2000));
+    assert_eq!(shard.machine.now(0), 3_600_000, "that is of another term");
+    shard.write(|commands| commands.rewind(1, 1500));
+    assert_eq!(shard.machine.now(0), 2000, "the entry's stamp is later");
+    assert_eq!(shard.restored(0, 0, &[shard.log.len()]).machine.now(0), 2000);
+    shard.put(A, &[message("new")]);
+    shard.time = 2049;
+    assert!(shard.get(1).is_empty());
+    shard.time = 2050;
+    assert_eq!(shard.get(1), [1]);
+    assert_eq!(shard.enforce().deadline, Some(2060));
+}
+
+#[test]
 fn drop_head_counts_the_bodies_of_ready_messages() {
     let mut shard = Shard::with(A, |it| it.max_length_bytes = Some(5));
     shard.put(A, &["held", "a", "bb", "ccc"].map(message));
