@@ -97,7 +97,8 @@ pub enum Obstacle {
     Full(QueueId),
     /// This queue was deleted since the messages were routed.
     Gone(QueueId),
-    /// A message of this queue has left it, has come back since it was delivered, or is locked by another transaction.
+    /// A message of this queue has left it, has come back since it was delivered, is locked by another transaction, or is
+    /// settled twice by this one.
     NotHeld(QueueId),
 }
 

@@ -1,6 +1,6 @@
 //! How a shard applies the commands of transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ferrymq_core::Settlement;
 
@@ -145,7 +145,12 @@ impl ShardMachine {
     }
 
     fn obstacle(&self, settlements: &[Settle], publishes: &[Publish]) -> Option<Obstacle> {
+        let mut seen = BTreeSet::new();
         for Settle { queue, held, .. } in settlements {
+            // A new leader that has not heard from a node yet can deliver a message to the channel that already holds it.
+            if !seen.insert((*queue, held.message)) {
+                return Some(Obstacle::NotHeld(*queue));
+            }
             let is_held = self.queues.get(queue).is_some_and(|stored| {
                 stored.contains(held.message)
                     && stored.returns(held.message) == held.returns

@@ -35,6 +35,17 @@ fn a_transaction_of_one_shard_is_whole_or_nothing_in_one_entry() {
 }
 
 #[test]
+fn a_transaction_that_settles_a_message_twice_is_refused() {
+    let (mut shard, mut twice) = (Shard::new(), part(1, B, &["x", "x"]));
+    twice.settlements.extend_from_within(..);
+    shard.put(A, &[message("a")]);
+    let refused = Refused(Obstacle::NotHeld(A));
+    assert_eq!(state(&mut shard, |commands| commands.commit(transaction(1), &twice)), refused);
+    assert_eq!(state(&mut shard, |commands| commands.prepare(transaction(2), HOME, &twice)), refused);
+    assert!(shard.get(9) == [1] && shard.bodies(B).is_empty());
+}
+
+#[test]
 fn what_happens_to_a_locked_message_takes_effect_on_abort() {
     let mut shard = Shard::new();
     shard.put(A, &["a", "b"].map(message));
