@@ -112,6 +112,9 @@ pub(crate) struct Rules {
     pub(crate) summary: Summary,
     pub(crate) lanes: Lanes,
     spans: Spans,
+    /// The delays of messages that came before the delay was raised. Numbers and delays ascend, and all delays are below the
+    /// present one, so messages become due in their order.
+    shorter_delays: Vec<Backfill>,
     pub(crate) failures: Returns,
     /// Messages that prepared transactions settle, each with the removal that waits for the lock to go.
     pub(crate) locks: BTreeMap<u64, Option<Reason>>,
@@ -125,14 +128,19 @@ impl Rules {
             summary: Summary::default(),
             lanes: Lanes::new(pages.clone()),
             spans: Spans::new(pages.clone()),
+            shorter_delays: Vec::new(),
             failures: Returns::new(pages),
             locks: BTreeMap::new(),
         }
     }
 
     pub(crate) fn configure(&mut self, config: Arc<QueueConfig>, runs: &Runs, now: u64) {
-        self.attributes = config.attributes.clone();
         let backfill = |value| Backfill { upto: runs.last(), value };
+        self.shorter_delays.push(backfill(self.delay()));
+        self.attributes = config.attributes.clone();
+        let delay = self.delay();
+        self.shorter_delays.retain(|it| it.value < delay && runs.next(0).is_some_and(|first| first <= it.upto));
+        self.shorter_delays.dedup_by_key(|it| it.upto);
         if self.config.replace(config).is_none() {
             self.summary.expiry = self.attributes.message_ttl.map(|ttl| backfill(self.expiry_from(now, ttl)));
         }
@@ -197,8 +205,19 @@ impl Rules {
         self.attributes.order == Some(Order::Lifo)
     }
 
-    pub(crate) fn delay(&self) -> u64 {
+    fn delay(&self) -> u64 {
         self.attributes.delay.unwrap_or(0).min(MAX_DELAY)
+    }
+
+    /// Returns the shortest delay that the queue has had since a message came. A longer one would use up its time to live.
+    pub(crate) fn delay_of(&self, number: u64) -> u64 {
+        self.shorter_delays.iter().find_map(|it| it.of(number)).unwrap_or_else(|| self.delay())
+    }
+
+    /// Returns the first message that waits for its delay. `first_with` returns which that is if all have the given delay.
+    pub(crate) fn first_delayed(&self, first_with: impl Fn(u64) -> u64) -> u64 {
+        let earlier = self.shorter_delays.iter().map(|it| first_with(it.value).min(it.upto.saturating_add(1)));
+        earlier.fold(first_with(self.delay()), u64::max)
     }
 
     /// The time to live begins when a message is ready.
@@ -269,7 +288,11 @@ impl Rules {
         self.lanes.save(out)?;
         self.spans.save(out)?;
         self.failures.save(out)?;
-        save_list(self.locks.iter(), out)
+        save_list(self.locks.iter(), out)?;
+        if self.delay() > 0 {
+            save_list(self.shorter_delays.iter(), out)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn restore(
@@ -278,15 +301,19 @@ impl Rules {
         pages: Option<Arc<dyn PageStore>>,
     ) -> Result<Self, Malformed> {
         let (config, summary): (Option<QueueConfig>, Summary) = read_value(from, "rules")?;
-        let rules = Self {
+        let mut rules = Self {
             attributes: config.as_ref().map(|config| config.attributes.clone()).unwrap_or_default(),
             config: config.map(Arc::new),
             summary,
             lanes: Lanes::restore(from, runs, pages.clone())?,
             spans: Spans::restore(from, runs.last(), pages.clone())?,
+            shorter_delays: Vec::new(),
             failures: Returns::restore(from, pages)?,
             locks: restore_list(from, "locks")?,
         };
+        if rules.delay() > 0 {
+            rules.shorter_delays = restore_list::<Backfill, _>(from, "delays")?;
+        }
         rules.locks.keys().try_for_each(|number| ensure(runs.place(*number).is_some(), "lock", *number))?;
         Ok(rules)
     }

@@ -89,10 +89,10 @@ impl Selection {
     /// Catches up with the queue, and with the messages that are ready again.
     pub(super) fn follow(&mut self, view: View<'_>, returned: &Returned) {
         let View { queue, rules, holdings, now } = view;
-        self.due = self.due.max(match rules.delay() {
+        self.due = self.due.max(rules.first_delayed(|delay| match delay {
             0 => queue.last() + 1,
-            delay => queue.at_time(now.saturating_sub(delay - 1)),
-        });
+            _ => queue.at_time(now.saturating_sub(delay - 1)),
+        }));
         for lane in rules.lanes.in_use() {
             self.cursors.entry(lane).or_default().extend(self.due);
         }
@@ -189,8 +189,8 @@ impl Selection {
             }
             None => {}
         }
-        let waiting = queue.next(self.due).and_then(|message| queue.time_of(message));
-        let ready_at = waiting.map(|time| time.saturating_add(rules.delay()).max(now.saturating_add(1)));
+        let end_of_delay = |message| queue.time_of(message).map(|time| time.saturating_add(rules.delay_of(message)));
+        let ready_at = queue.next(self.due).and_then(end_of_delay).map(|time| time.max(now.saturating_add(1)));
         found.deadline = found.deadline.into_iter().chain(ready_at).min();
         found.expired = mem::take(&mut self.expired);
         found

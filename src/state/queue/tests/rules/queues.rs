@@ -129,6 +129,22 @@ fn a_message_waits_for_the_delay_of_its_queue_and_counts_towards_its_length() {
 }
 
 #[test]
+fn a_longer_delay_does_not_hold_earlier_messages_until_they_expire() {
+    let mut shard = Shard::new();
+    for delay in [None, Some(50), Some(500)] {
+        shard.configure(A, |it| (it.delay, it.message_ttl) = (delay, Some(10)));
+        shard.put(A, &[message("m")]);
+    }
+    for (time, number, deadline) in [(1000, 1, Some(1050)), (1050, 2, Some(1500)), (1500, 3, None)] {
+        shard.time = time;
+        shard.change_leader();
+        assert_eq!(shard.get(3), [number]);
+        assert_eq!(shard.enforce().deadline, deadline);
+        shard.write(|commands| commands.accept(A, &[number]));
+    }
+}
+
+#[test]
 fn delay_and_time_to_live_go_by_the_right_time_after_a_rewind() {
     let mut shard = Shard::with(A, |it| (it.delay, it.message_ttl) = (Some(50), Some(10)));
     shard.time = 3_600_000;
