@@ -95,7 +95,7 @@ macro_rules! with_attributes {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub order: Option<crate::OrderSpec>,
 
-            /// How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new
+            /// How long each message waits before it can be delivered, such as `10s`; at most `366d`. A longer one counts only for new
             /// messages.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             #[schemars(length(min = 2), regex(pattern = crate::attributes::TIME))]

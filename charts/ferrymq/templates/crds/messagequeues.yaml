@@ -1609,7 +1609,7 @@ spec:
                                 - exchange
                               type: object
                             delay:
-                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A longer one counts only for new\nmessages."
                               maxLength: 40
                               minLength: 2
                               nullable: true
@@ -1754,7 +1754,7 @@ spec:
                                 - exchange
                               type: object
                             delay:
-                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A change counts for new\nmessages."
+                              description: "How long each message waits before it can be delivered, such as `10s`; at most `366d`. A longer one counts only for new\nmessages."
                               maxLength: 40
                               minLength: 2
                               nullable: true
