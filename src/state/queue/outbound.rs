@@ -107,7 +107,8 @@ impl Outbound {
             let before = mem::replace(&mut origin.dead, Schedule::new(self.pages.clone()));
             for letter in before.rows.iter_from(At::FIRST) {
                 let left = letter.due().saturating_sub(from);
-                origin.dead.insert(letter.due().min(to) + left, letter);
+                let due = (letter.due().min(to) + left).max(origin.dead.last_due().unwrap_or(0));
+                origin.dead.insert(due, letter);
             }
             // Routes that are on their way name letters by their old keys.
             self.sequence += 1;
