@@ -107,6 +107,7 @@ impl Dispatcher {
             self.wake();
         }
         self.follow_rules(queue);
+        self.set_awaits_body(false);
         if queue.rules().is_some_and(|rules| rules.attributes.single_active_consumer == Some(true)) {
             self.elect()?;
         } else {
@@ -115,7 +116,10 @@ impl Dispatcher {
         while let Some(to) = self.next_consumer() {
             let (number, place) = self.next_ready(queue, true)?;
             let holding = queue.holding(number)?;
-            let Some(message) = at_hand(place) else { return Some(Wanted { message: number, place }) };
+            let Some(message) = at_hand(place) else {
+                self.set_awaits_body(true);
+                return Some(Wanted { message: number, place });
+            };
             let message = queue.for_delivery(number, message);
             self.turn += 1;
             let turn = self.turn;

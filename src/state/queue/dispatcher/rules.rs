@@ -64,6 +64,12 @@ impl Dispatcher {
         Some((selection, View { queue, rules: queue.rules()?, holdings: &self.holdings, now: self.now }))
     }
 
+    pub(super) fn set_awaits_body(&mut self, awaits_body: bool) {
+        if let Some(selection) = &mut self.selection {
+            selection.awaits_body = awaits_body;
+        }
+    }
+
     pub(super) fn is_hidden(&self, message: u64) -> bool {
         self.selection.as_ref().is_some_and(|selection| selection.hidden.contains(message))
     }

@@ -74,6 +74,8 @@ pub(super) struct Selection {
     due: u64,
     /// Messages before this one were offered to the consumers.
     offered: u64,
+    /// The last dispatch ended at a message that must be read first, so a consumer still has room.
+    pub(super) awaits_body: bool,
     /// Messages whose removal is on its way. Nobody holds them.
     pub(super) hidden: Returned,
     /// Those of them that have expired and were not reported yet.
@@ -139,12 +141,17 @@ impl Selection {
             let Some(late) = view.rules.expiry_of(message).and_then(|expiry| view.now.checked_sub(expiry)) else {
                 return Some(message);
             };
-            let is_new = message >= self.offered && late < OFFERED_WITHIN && view.queue.returns(message) == 0;
-            if for_consumer && is_new && view.rules.has_zero_ttl(message) {
+            if for_consumer && self.is_on_offer(view, message, late) {
                 return Some(message);
             }
             self.expire(view.rules, message)?;
         }
+    }
+
+    /// Whether a consumer with room still gets a message that expired `late` milliseconds ago, as its time to live is 0.
+    fn is_on_offer(&self, view: View<'_>, message: u64, late: u64) -> bool {
+        let is_new = message >= self.offered && late < OFFERED_WITHIN && view.queue.returns(message) == 0;
+        is_new && view.rules.has_zero_ttl(message)
     }
 
     /// Lanes whose priorities count the same since the maximum was lowered are merged by number.
@@ -173,7 +180,9 @@ impl Selection {
 
     pub(super) fn enforce(&mut self, view: View<'_>) -> Enforcement {
         let View { queue, rules, now, .. } = view;
-        self.offered = self.due;
+        if !self.awaits_body {
+            self.offered = self.due;
+        }
         // Expired messages go first, as they make room; and again behind those that were dropped.
         let mut found = Enforcement { deadline: self.expire_heads(view), ..Enforcement::default() };
         match rules.overflow() {
@@ -203,6 +212,9 @@ impl Selection {
             let expiry = view.rules.expiry_of(message)?;
             if expiry > view.now {
                 return Some(expiry);
+            }
+            if self.awaits_body && self.is_on_offer(view, message, view.now - expiry) {
+                return Some(expiry.saturating_add(OFFERED_WITHIN));
             }
             self.expire(view.rules, message)?;
         };

@@ -105,6 +105,22 @@ fn a_ttl_of_zero_lets_a_message_go_only_to_a_consumer_that_has_room() {
 }
 
 #[test]
+fn a_ttl_of_zero_lets_a_message_be_read_for_a_consumer_that_has_room() {
+    let mut shard = Shard::with(A, |it| (it.delay, it.message_ttl) = (Some(50), Some(0)));
+    attach(&mut shard, 1, 0);
+    shard.put(A, &["a", "b"].map(message));
+    shard.time = 1050;
+    shard.dispatcher.advance(shard.time);
+    assert!(shard.dispatcher.dispatch(shard.machine.queue(A).unwrap(), |_| None, &mut Vec::new()).is_some());
+    let found = shard.enforce();
+    assert!(found.is_empty());
+    assert_eq!(found.deadline, Some(2050));
+    shard.time += 5;
+    assert_eq!(dispatch(&mut shard), [(1, 1, 0)]);
+    assert_eq!(shard.enforce().expired, [2]);
+}
+
+#[test]
 fn the_first_ttl_dates_earlier_messages_and_a_removal_counts_in_its_term_only() {
     let mut shard = Shard::new();
     shard.put(A, &[message("a")]);
