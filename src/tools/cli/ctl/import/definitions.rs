@@ -174,11 +174,27 @@ pub(super) struct Policy {
 }
 
 impl Policy {
+    /// Returns whether it has a key that only classic queues have. The other keys for mirrors need `ha-mode`.
+    pub(super) fn needs_classic(&self) -> bool {
+        self.has_any(&["ha-mode", "queue-mode", "queue-master-locator"])
+    }
+
+    /// Returns whether it has a key that only streams have.
+    pub(super) fn needs_stream(&self) -> bool {
+        self.has_any(&["max-age", "stream-max-segment-size-bytes", "initial-cluster-size"])
+    }
+
+    fn has_any(&self, keys: &[&str]) -> bool {
+        keys.iter().any(|key| self.definition.contains_key(*key))
+    }
+
     fn is_for(&self, queue: &Queue) -> bool {
-        let needs_quorum =
-            ["delivery-limit", "dead-letter-strategy"].iter().any(|key| self.definition.contains_key(*key));
+        if self.needs_stream() {
+            return false;
+        }
+        let needs_quorum = self.has_any(&["delivery-limit", "dead-letter-strategy"]);
         match (self.apply_to.as_str(), queue.kind.as_str()) {
-            ("all" | "queues" | "quorum_queues", "quorum") => true,
+            ("all" | "queues" | "quorum_queues", "quorum") => !self.needs_classic(),
             ("all" | "queues" | "classic_queues", "classic") => !needs_quorum,
             _ => false,
         }

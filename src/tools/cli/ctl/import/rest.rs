@@ -1,9 +1,12 @@
 //! Plans what AMQP cannot declare: the settings of the virtual host, policies, and users.
 
-use ferrymq_admin_api::{Policy, QueueType, VirtualHost};
+use ferrymq_admin_api::{ApplyTo, Policy, QueueType, VirtualHost};
 use serde_json::Value;
 
-use super::{definitions::Definitions, plan::Plan};
+use super::{
+    definitions::{self, Definitions},
+    plan::Plan,
+};
 use crate::{ctl::policies, table::pairs};
 
 const NEEDS_ADMIN: &str = "give --with-admin, or write it into spec.virtualHosts";
@@ -72,13 +75,35 @@ pub(super) fn plan_policies(definitions: &Definitions, with_admin: bool, plan: &
             for why in policies::define(&mut policy, &given.definition) {
                 plan.leave("policy", &policy.name, format!("{why}; the policy is made without"));
             }
-            plan.policies.push(policy);
+            plan_narrowed(policy, given, plan);
         }
     }
     if definitions.policies.is_none() {
         plan.leave("policies", "", HIDDEN);
     } else if definitions.operator_policies.is_none() {
         plan.leave("policies", "", "operator policies were not seen (rabbitmqctl list_operator_policies -p VHOST)");
+    }
+}
+
+/// In RabbitMQ a queue passes over a whole policy that has a key of another type. Such keys are not kept, so `apply_to` has to
+/// say it: the policy would else give its limits to those queues, or displace the one with their dead-letter exchange.
+fn plan_narrowed(policy: Policy, given: &definitions::Policy, plan: &mut Plan) {
+    if policy.apply_to == ApplyTo::Exchanges || !(given.needs_stream() || given.needs_classic()) {
+        plan.policies.push(policy);
+        return;
+    }
+    if policy.apply_to == ApplyTo::All && policy.alternate_exchange.is_some() {
+        let name = format!("{}-exchanges", policy.name);
+        plan.policies.push(Policy { name, apply_to: ApplyTo::Exchanges, ..policy.clone() });
+    }
+    if given.needs_stream() || policy.apply_to == ApplyTo::QuorumQueues {
+        plan.leave(
+            "policy",
+            &policy.name,
+            "it is set for no queue: classic and quorum queues pass over it in RabbitMQ",
+        );
+    } else {
+        plan.policies.push(Policy { apply_to: ApplyTo::ClassicQueues, ..policy });
     }
 }
 
@@ -189,6 +214,26 @@ mod tests {
             plan_policies(&all, with_admin, &mut plan);
             assert_eq!(plan.policies.first().and_then(|policy| policy.attributes.max_length), length);
             assert!(plan.left[0].why.contains(said) && plan.left[1].why.contains("not seen"), "{plan:?}");
+        }
+    }
+
+    #[test]
+    fn a_policy_reaches_no_queue_that_passes_over_it_in_rabbitmq() {
+        for (definition, expected) in [
+            (r#"{"max-length":9}"#, vec![ApplyTo::All]),
+            (r#"{"ha-mode":"all"}"#, vec![ApplyTo::ClassicQueues]),
+            (r#"{"queue-mode":"lazy","alternate-exchange":"rest"}"#, vec![ApplyTo::Exchanges, ApplyTo::ClassicQueues]),
+            (r#"{"max-age":"1D","max-length-bytes":9}"#, vec![]),
+        ] {
+            let policies = format!(r#"[{{"name":"p","pattern":"","apply-to":"all","definition":{definition}}}]"#);
+            let all = Definitions { policies: serde_json::from_str(&policies).unwrap(), ..Definitions::default() };
+            let mut plan = Plan::default();
+            plan_policies(&all, true, &mut plan);
+            assert_eq!(
+                plan.policies.iter().map(|policy| policy.apply_to).collect::<Vec<_>>(),
+                expected,
+                "{definition}"
+            );
         }
     }
 
