@@ -33,14 +33,9 @@ pub(super) struct EntryCache {
 
 #[derive(Debug)]
 struct Body {
-    bytes: usize,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    Closed(Bytes),
-    Opened(OpenedEntry),
+    bytes: Bytes,
+    /// Its messages, which share these bytes, once one of them was asked for.
+    opened: Option<OpenedEntry>,
 }
 
 impl EntryCache {
@@ -48,13 +43,13 @@ impl EntryCache {
     pub(super) fn insert(&mut self, entry: u64, bytes: Bytes) {
         self.forget(&[entry]);
         let size = bytes.len();
-        self.entries.insert(entry, Body { bytes: size, state: State::Closed(bytes) });
+        self.entries.insert(entry, Body { bytes, opened: None });
         self.order.push_back(entry);
         self.bytes += size;
         self.unused = 0;
         while (self.bytes > BUDGET && self.order.len() > 1) || self.order.len() > MOST_ENTRIES {
             let Some(oldest) = self.order.pop_front() else { break };
-            self.bytes -= self.entries.remove(&oldest).map_or(0, |body| body.bytes);
+            self.bytes -= self.entries.remove(&oldest).map_or(0, |body| body.bytes.len());
         }
     }
 
@@ -67,13 +62,13 @@ impl EntryCache {
     pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Location) -> Option<Bytes> {
         let body = self.entries.get_mut(&place.entry)?;
         self.unused = 0;
-        if let State::Closed(bytes) = &body.state {
-            body.state = State::Opened(machine.open(place.entry, bytes.clone()));
-        }
-        match &body.state {
-            State::Opened(opened) => opened.message(queue, place.ordinal).filter(|bytes| !bytes.is_empty()).cloned(),
-            State::Closed(_) => None,
-        }
+        let opened = body.opened.get_or_insert_with(|| machine.open(place.entry, body.bytes.clone()));
+        opened.message(queue, place.ordinal).filter(|bytes| !bytes.is_empty()).cloned()
+    }
+
+    /// Returns a whole entry if it is in memory. An entry that was not found in the log is kept as empty, and is not returned.
+    pub(super) fn get(&self, entry: u64) -> Option<Bytes> {
+        self.entries.get(&entry).map(|body| body.bytes.clone()).filter(|bytes| !bytes.is_empty())
     }
 
     /// Lets go of an entry beyond the budget that was not used for a while: in a quiet shard no other one takes its place.
@@ -88,7 +83,7 @@ impl EntryCache {
     pub(super) fn forget(&mut self, entries: &[u64]) {
         for entry in entries {
             let Some(body) = self.entries.remove(entry) else { continue };
-            self.bytes -= body.bytes;
+            self.bytes -= body.bytes.len();
             // It is mostly the oldest.
             if let Some(at) = self.order.iter().position(|known| known == entry) {
                 self.order.remove(at);

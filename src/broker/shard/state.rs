@@ -110,6 +110,11 @@ impl ShardState {
         (&self.machine, &mut self.logs)
     }
 
+    /// Returns an entry of the log if this replica leads and has it in memory.
+    pub(super) fn cached_entry(&self, entry: u64) -> Option<Bytes> {
+        self.lead.as_ref()?.bodies.get(entry)
+    }
+
     pub(super) fn is_leading(&self) -> bool {
         self.lead.is_some()
     }

@@ -1,4 +1,4 @@
-//! Reads the messages of a batch from the log, in turns with consumers.
+//! Reads the messages of a batch from the entry cache, or else from the log in turns with consumers.
 
 use bytes::Bytes;
 use ferrymq_queue::{Batch, OpenedEntry};
@@ -19,13 +19,24 @@ impl Forwarder {
             if entries.is_empty() {
                 break;
             }
-            let group = self.replica.group.clone();
-            let read = move || read_ahead(group.id(), entries, |entry| group.command(entry));
-            for (entry, bytes) in self.node.reader.read_in_turn(read).await?? {
+            for (entry, bytes) in self.first_of(entries).await? {
                 batch.supply(entry, &bytes.and_then(|bytes| self.open(entry, bytes)).unwrap_or_default());
             }
         }
         Some(())
+    }
+
+    /// Returns some of the first of these entries: those that are cached, or else what one turn of the reader gets.
+    async fn first_of(&self, entries: Vec<u64>) -> Option<Vec<(u64, Option<Bytes>)>> {
+        let group = self.replica.group.clone();
+        let cached: Vec<_> = {
+            let state = group.machine();
+            entries.iter().map_while(|&entry| state.cached_entry(entry).map(|bytes| (entry, Some(bytes)))).collect()
+        };
+        if !cached.is_empty() {
+            return Some(cached);
+        }
+        self.node.reader.read_in_turn(move || read_ahead(group.id(), entries, |entry| group.command(entry))).await?
     }
 
     /// Opens an entry without keeping the shard locked meanwhile.

@@ -5,7 +5,10 @@ use std::{sync::atomic::Ordering, time::Duration};
 use ferrymq_catalogue::{Catalogue, Destinations};
 use ferrymq_core::{Message, Refusal};
 use ferrymq_queue::{Batch, Due, QueueConfig, QueueId, Routes, Target, is_cycle};
-use tokio::{task::coop::consume_budget, time::Instant};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, sleep_until},
+};
 
 use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
 use crate::metadata::finish_walk;
@@ -15,11 +18,16 @@ const MESSAGES_AT_ONCE: usize = 4096;
 /// A batch ends once its matches have taken this long, as other queues wait for it. The turns of other tasks in between do not
 /// count: a busy node needs full batches most.
 const LONGEST_BATCH: Duration = Duration::from_millis(200);
+/// After a job that has found so many messages and left none behind, the next one lingers for a larger batch. Each batch costs three
+/// commits, however small it is. A single dead letter never waits.
+const BUSY_FROM: usize = 32;
+/// The time from the start of such a job to the start of the next.
+const LINGER: Duration = Duration::from_millis(20);
 
 impl Forwarder {
     /// Routes one batch of each of these queues. Returns whether anything was recorded.
     pub(super) async fn route(&self, mut origins: &[QueueId]) -> bool {
-        let mut has_progressed = false;
+        let (begun, mut has_progressed, mut messages, mut has_backlog) = (Instant::now(), false, 0, false);
         while !origins.is_empty() && self.may_forward() {
             let batches = self.list_due(&mut origins);
             // After the listing: a binding that was answered before one of these messages died must count for it.
@@ -28,6 +36,8 @@ impl Forwarder {
             }
             let mut last = None;
             for (origin, batch) in batches {
+                messages += batch.messages();
+                has_backlog |= batch.is_full();
                 if let Some(routes) = self.routes_of(origin, batch).await {
                     last = Some(self.node.shards.put_for_results(self.shard, |commands| commands.route(routes)));
                 }
@@ -35,6 +45,9 @@ impl Forwarder {
             if let Some(recorded) = last {
                 has_progressed |= recorded.await.is_ok();
             }
+        }
+        if messages >= BUSY_FROM && !has_backlog {
+            sleep_until(begun + LINGER).await;
         }
         has_progressed
     }
@@ -108,14 +121,17 @@ impl Forwarder {
             Err(_) => return None,
         };
         if let Some(config) = died_in {
-            // After the walk, during which the name may have gone to another virtual host.
-            if catalogue.read(|catalogue| catalogue.predates_host(origin, config.virtual_host.as_str())).ok()? {
-                return Some(Vec::new());
-            }
             let closes_cycle = |catalogue: &Catalogue, queue: QueueId| {
                 catalogue.queue_by_id(queue).is_some_and(|(_, name, _)| is_cycle(message, name))
             };
-            catalogue.read(|catalogue| queues.retain(|(queue, _)| !closes_cycle(catalogue, *queue))).ok()?;
+            let is_foreign = catalogue.read(|catalogue| {
+                queues.retain(|(queue, _)| !closes_cycle(catalogue, *queue));
+                // The name may have gone to another virtual host, also during the walk.
+                catalogue.predates_host(origin, config.virtual_host.as_str())
+            });
+            if is_foreign.ok()? {
+                return Some(Vec::new());
+            }
         }
         let delayed = delayed.into_iter().map(|(queue, _)| Target { queue, is_delayed: true });
         Some(queues.into_iter().map(|(queue, _)| Target::from(queue)).chain(delayed).collect())

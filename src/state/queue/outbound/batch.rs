@@ -86,6 +86,13 @@ impl<K> Batch<K> {
         self.items.len()
     }
 
+    /// Returns whether the batch has reached a limit, so that more messages may wait behind it.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        let bytes: usize = self.items.iter().map(|item| item.letter.bytes as usize).sum();
+        self.items.len() >= BATCH_MESSAGES || bytes >= BATCH_BYTES
+    }
+
     /// Ends the batch with the message that reaches about so many bytes.
     pub fn truncate(&mut self, most_bytes: u64) {
         let mut bytes = 0;
