@@ -8,6 +8,7 @@
 //! | `changing.rs` | proposes these changes to the catalogue |
 //! | `routing.rs` | finds the destinations of a message |
 //! | `consuming.rs` | attaches consumers, and gets messages |
+//! | `dead_letters.rs` | lets a get see the dead letters of its own session |
 //! | `rules.rs` | applies the rules of queues that need no leader |
 //! | `committing.rs` | commits transactions |
 //! | `replies.rs` | direct reply-to |
@@ -17,6 +18,7 @@ mod bindings;
 mod changing;
 mod committing;
 mod consuming;
+mod dead_letters;
 mod declaring;
 mod exchanges;
 mod lists;
@@ -46,6 +48,7 @@ use tokio::{
 };
 
 use self::{
+    dead_letters::RecentWrites,
     exchanges::{Promised, may_change_exchange},
     lists::Lists,
     replies::is_reply,
@@ -80,6 +83,7 @@ pub struct Session {
     lists: Lists,
     logs: LogConsumers,
     promised: Promised,
+    recent_writes: RecentWrites,
     /// Whose turn it is among the partitions of a topic, for messages without a key.
     turn: AtomicU32,
     /// How many times more was heard from the client, where that is said.
@@ -118,6 +122,7 @@ impl Session {
             lists,
             logs,
             promised,
+            recent_writes: RecentWrites::default(),
             turn,
             heard,
             learnt,
@@ -374,6 +379,7 @@ impl SessionPort for Session {
         self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
         self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await?;
         permit.forget();
+        self.note_write(&to.queues);
         Ok(Published::Routed)
     }
 
@@ -440,6 +446,9 @@ impl SessionPort for Session {
             }
             self.pace.note(settlement);
             self.node.shards.settle(self.number, (shard, queue), run, settlement);
+            if matches!(settlement, Settlement::Discard | Settlement::Fail) {
+                self.note_write(&[(queue, shard)]);
+            }
         }
     }
 }

@@ -12,3 +12,5 @@ pub(crate) const LONGEST_ANSWER: Duration = Duration::from_secs(300);
 /// more than that, as who is refused loses its place in the line, and the clients of this node keep theirs.
 pub(crate) const TO_READ: Duration = Duration::from_millis(1500);
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
+/// How long an empty `basic.get` waits for the dead letters of its own session.
+pub(crate) const FOR_DEAD_LETTERS: Duration = Duration::from_millis(500);

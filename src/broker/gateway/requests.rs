@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ferrymq_core::Refusal;
+use ferrymq_queue::QueueId;
 use tokio::time::{Instant, timeout_at};
 
 use super::ShardClient;
@@ -51,6 +52,12 @@ impl ShardClient {
             Reply::Gone => Err(queue.not_found()),
             reply => Ok(reply),
         }
+    }
+
+    /// Waits until this node's commands for a queue have taken effect, and the dead letters that it then has have arrived.
+    pub(crate) async fn until_forwarded(&self, shard: u32, queue: QueueId) -> Result<(), Refusal> {
+        self.until_taken_effect(shard).await?;
+        self.ask_leader(shard, &Call::AwaitDeadLetters { shard, queue }).await.map(drop)
     }
 
     /// Counts queues of one shard, as its leader has them; `for_client`, only while it has not paused. One that is gone is empty.

@@ -82,6 +82,8 @@ pub(crate) enum Call {
     HasReplyAddress { virtual_host: String, address: String },
     /// How many connections and channels do these accounts have at your node? From level 9 on.
     Usage { accounts: Vec<Account> },
+    /// Answer when the present dead letters of this queue of a shard that you lead have arrived, or after a short wait. From level 9 on.
+    AwaitDeadLetters { shard: u32, queue: QueueId },
 }
 
 impl Call {

@@ -275,6 +275,9 @@ impl Parts {
                 Reply::Session { open: self.sessions.replies.is_open(&virtual_host, &address) }
             }
             Call::Usage { accounts } => Reply::Usage(self.sessions.limits.usage(&accounts)),
+            Call::AwaitDeadLetters { shard, queue } => {
+                self.replicas.await_dead_letters(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
+            }
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),
                 in_reserve: self.local.willingness.is_in_reserve(),

@@ -114,9 +114,12 @@ impl Session {
         self.not_of_a_log(place.id, name, "basic.get")?;
         self.may_get_from(&place)?;
         self.read_your_writes(&place).await?;
-        let Some((got, memory)) = self.node.shards.get(&place, self.number, &self.memory).await? else {
-            return Ok(None);
-        };
+        let get = || self.node.shards.get(&place, self.number, &self.memory);
+        let mut found = get().await?;
+        if found.is_none() && self.await_own_dead_letters().await {
+            found = get().await?;
+        }
+        let Some((got, memory)) = found else { return Ok(None) };
         let message = decode_message(got.bytes.into()).map_err(|error| unavailable(&error.to_string()))?;
         let Unsettled { message: number, returns } = got.holding;
         let id = DeliveryId { shard: place.shard, queue: place.id, message: number, returns, reader: None };

@@ -24,10 +24,14 @@ use std::{
 
 use ferrymq_queue::{Flow, QueueId};
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use tokio::{sync::Notify, time::sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout_at},
+};
 
 pub(super) use self::shared::Forwarding;
 use super::{Replica, Replicas};
+use crate::timeouts::FOR_DEAD_LETTERS;
 
 /// The wait after a job that got nothing done, and while the leader may not forward.
 const RETRY: Duration = Duration::from_millis(250);
@@ -63,6 +67,24 @@ impl Replicas {
     pub(super) fn wake_forwarding(&self, shard: u32) {
         if let Some(replica) = self.get(shard) {
             replica.outbound.notify_one();
+            replica.forwarded.notify_waiters();
+        }
+    }
+
+    /// Waits until the present dead letters of a queue have arrived, for at most [`FOR_DEAD_LETTERS`]. Returns none if this node does
+    /// not lead its shard.
+    pub(crate) async fn await_dead_letters(&self, shard: u32, queue: QueueId) -> Option<()> {
+        let replica = self.get(shard).filter(|replica| replica.serves().is_some())?;
+        // These calls must not take all requests of a link while a target is away.
+        let Ok(_permit) = self.forwarding.waiting_calls.try_acquire() else { return Some(()) };
+        let died_by = replica.group.machine().machine().now(0);
+        let until = Instant::now() + FOR_DEAD_LETTERS;
+        loop {
+            let changed = replica.forwarded.notified();
+            let is_waiting = replica.group.machine().machine().has_dead_letters_in_flight(queue, died_by);
+            if !is_waiting || timeout_at(until, changed).await.is_err() {
+                return Some(());
+            }
         }
     }
 }

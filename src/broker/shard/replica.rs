@@ -32,6 +32,8 @@ pub(crate) struct Replica {
     pub(crate) batcher: Arc<Batcher>,
     /// Wakes the task that forwards outbound messages.
     pub(super) outbound: Arc<Notify>,
+    /// Wakes the calls that wait for dead letters to arrive.
+    pub(super) forwarded: Notify,
     /// Held while the members are changed.
     pub(crate) reconfiguring: Mutex<()>,
     /// Held while the catalogue is told that the shard has begun: upkeep finds that again and again until it knows.
@@ -67,6 +69,7 @@ impl Replica {
             group,
             batcher,
             outbound,
+            forwarded: Notify::new(),
             reconfiguring: Mutex::default(),
             noting_begun: Mutex::default(),
             noting_restored: Mutex::default(),

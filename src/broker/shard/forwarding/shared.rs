@@ -13,6 +13,8 @@ use tokio::{
 
 /// Batches whose messages are in memory at a time. Each takes about 4 MiB, or twice its one larger message.
 const BATCHES: usize = 3;
+/// Calls that wait for dead letters at a time. Further ones are answered at once.
+const WAITING_CALLS: usize = 64;
 /// The time between two batches while a disk is short of space.
 const PACE: Duration = Duration::from_millis(250);
 /// The time between two warnings of one kind.
@@ -30,6 +32,7 @@ pub(super) enum Warning {
 pub(crate) struct Forwarding {
     /// A permit is held from reading a batch until it is in an outbox, and never while another node is waited for.
     pub(super) batches: Semaphore,
+    pub(super) waiting_calls: Semaphore,
     /// Chooses the partitions of messages without a routing key.
     pub(super) turn: AtomicU32,
     pacing: tokio::sync::Mutex<()>,
@@ -39,7 +42,7 @@ pub(crate) struct Forwarding {
 impl Forwarding {
     pub(crate) fn new() -> Self {
         let (turn, pacing, warned) = Default::default();
-        Self { batches: Semaphore::new(BATCHES), turn, pacing, warned }
+        Self { batches: Semaphore::new(BATCHES), waiting_calls: Semaphore::new(WAITING_CALLS), turn, pacing, warned }
     }
 
     /// Waits for the turn of one batch while a disk is short of space.

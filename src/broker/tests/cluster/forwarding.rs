@@ -94,6 +94,27 @@ async fn assert_gets(cluster: &Cluster, name: &str, expected: Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_get_waits_for_the_dead_letter_of_what_its_session_has_just_rejected() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        cluster.all_healthy().await;
+        for node in 0..3 {
+            let (mut client, work, dead) = (cluster.client(node).await, format!("work{node}"), format!("dead{node}"));
+            for declaration in [dying_into(&work, &dead), queue(&dead)] {
+                client.session.declare_queue(declaration).await.unwrap();
+            }
+            client.fill(&work, 0..1).await;
+            reject(&client, &work, 1).await;
+            let begun = Instant::now();
+            let got = client.session.get(&queue(&dead).name).await.unwrap();
+            // A busy disk can take longer than a get waits.
+            assert!(got.is_some() || begun.elapsed() >= Duration::from_millis(500));
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_that_nobody_takes_are_dropped_and_counted_unless_they_are_to_be_kept() {
     in_time(async {
         let cluster = Cluster::of(1).await;

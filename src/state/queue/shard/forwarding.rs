@@ -48,6 +48,15 @@ impl ShardMachine {
         Batch::new(flow, self.outbound.flows.get(&flow)?.iter(), &self.outbound)
     }
 
+    /// Returns whether a queue may have letters that died by this time, in milliseconds since 1970, and are being routed or sent.
+    /// Those that wait for a retry do not count. A flow is judged by its first letter, which may be of another queue.
+    #[must_use]
+    pub fn has_dead_letters_in_flight(&self, queue: QueueId, died_by: u64) -> bool {
+        let Some(origin) = self.outbound.origins.get(&queue) else { return false };
+        let mut fronts = self.outbound.flows.values().filter_map(|flow| flow.look(At::FIRST, |letter| letter.time));
+        origin.next_due().is_some_and(|(due, _)| due <= died_by) || fronts.any(|died| died <= died_by)
+    }
+
     /// Returns how many messages have left their queues and are not known to have arrived. A delayed message counts in its internal
     /// queue until it is routed.
     #[must_use]

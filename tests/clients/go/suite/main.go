@@ -17,18 +17,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 )
 
 // The only test that is skipped: it raises a memory alarm by rabbitmqctl.
 const needsRabbitmqctl = "TestConnection_Close_WhenMemoryAlarmIsActive"
-
-// This test fails on the loopback, which is a known fault. It waits for a dead letter by ten gets without a pause, and
-// those are over before the four synced writes on the letter's way.
-const (
-	needsLatency = "TestDeclareArgsRejectToDeadLetterQueue"
-	latency      = 10 * time.Millisecond
-)
 
 // Many tests allow 200 ms for a delivery, and a busy disk can take longer for one sync. A test that failed is run once
 // more, and the output says so.
@@ -86,12 +78,7 @@ func main() {
 		}
 	}
 	for _, name := range plain {
-		if name == needsLatency {
-			fmt.Printf("measured: %s of amqp091-go runs with %v of added latency, as it fails without\n", name, latency)
-			run(name, withLatency(uri, latency))
-		} else {
-			run(name, uri)
-		}
+		run(name, uri)
 	}
 	// These mostly wait for the library's timers, so they run side by side.
 	relayed := startRelay(uri)
