@@ -102,6 +102,7 @@ pub(crate) enum Operation {
         term: u64,
         time: u64,
     },
+    SkipSequences,
 }
 
 /// All of these need level 9.
@@ -136,6 +137,12 @@ impl CommandWriter {
     /// no effect in another term.
     pub fn rewind(&mut self, term: u64, time: u64) {
         self.operation(&Operation::Rewind { term, time }, &[]);
+    }
+
+    /// At the source, before [`CommandWriter::route`]: skips the sequences that belong to times before its entry. A shard whose
+    /// volumes were brought back has forgotten which of them it used, and its targets would drop new messages as repeated ones.
+    pub fn skip_sequences(&mut self) {
+        self.operation(&Operation::SkipSequences, &[]);
     }
 
     /// At the source: records where outbound messages go. It has no effect where others of their queue were routed since they were

@@ -33,6 +33,8 @@ use crate::{
 
 /// No shard counts so far; a saved state that claims less leaves room to count on.
 const MAX_SEQUENCE: u64 = 1 << 62;
+/// This is more than a shard can use for long, so its sequence does not run ahead of the time.
+const SEQUENCES_PER_MILLISECOND: u64 = 1 << 14;
 
 /// A queue from which messages are on their way. It is remembered until the last has arrived, also beyond its deletion.
 #[derive(Debug, Clone)]
@@ -84,6 +86,12 @@ impl Outbound {
     pub(crate) fn next_sequence(&mut self) -> u64 {
         self.sequence += 1;
         self.sequence
+    }
+
+    /// Skips the sequences before a time, in milliseconds since 1970.
+    pub(crate) fn skip_sequences(&mut self, time: u64) {
+        let floor = time.saturating_mul(SEQUENCES_PER_MILLISECOND).min(MAX_SEQUENCE / 2);
+        self.sequence = self.sequence.max(floor);
     }
 
     /// Returns an origin, which is made where it is not there.

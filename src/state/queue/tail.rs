@@ -77,6 +77,7 @@ fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Opt
         | Operation::Fail { .. }
         | Operation::Remove { .. }
         | Operation::Held { .. }
+        | Operation::SkipSequences
         | Operation::Route(_)
         | Operation::Complete(_)
         | Operation::Inquire(_)

@@ -39,7 +39,10 @@ impl Forwarder {
                 messages += batch.messages();
                 has_backlog |= batch.is_full();
                 if let Some(routes) = self.routes_of(origin, batch).await {
-                    last = Some(self.node.shards.put_for_results(self.shard, |commands| commands.route(routes)));
+                    last = Some(self.node.shards.put_for_results(self.shard, |commands| {
+                        commands.skip_sequences();
+                        commands.route(routes);
+                    }));
                 }
             }
             if let Some(recorded) = last {

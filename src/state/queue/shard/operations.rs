@@ -88,6 +88,7 @@ impl ShardMachine {
             Operation::Held { queue, taken, .. } => {
                 self.queues.get_mut(&queue).and_then(Queue::rules_mut)?.summary.taken = taken
             }
+            Operation::SkipSequences => self.outbound.skip_sequences(applying.at.time),
             Operation::Route(routes) => self.route(routes, applying.effects),
             Operation::Forward { flow, sequences } => {
                 return Some(CommandResult::Forwarded(self.forward(flow, &sequences, publishes, applying)));

@@ -11,7 +11,10 @@ fn with_dead_letters() -> Shard {
 
 fn route(source: &mut Shard, to: &[Target]) {
     let routes = source.routes(A, 0, to).unwrap();
-    source.write(|commands| (0..2).for_each(|_| commands.route(routes.clone())));
+    source.write(|commands| {
+        commands.skip_sequences();
+        (0..2).for_each(|_| commands.route(routes.clone()));
+    });
 }
 
 fn send(source: &Shard, target: &mut Shard, queue: QueueId) -> Receipt {
@@ -37,6 +40,22 @@ fn dead_letters_outlive_their_queue_and_one_target_does_not_wait_for_another() {
     target.write(|commands| commands.delete(B));
     forward(&mut source, &mut target, B);
     assert_eq!((source.dropped, source.machine.outbound(), source.kept.len()), (2, 0, 0));
+}
+
+#[test]
+fn a_target_tells_new_dead_letters_from_repeated_ones_after_their_source_was_brought_back() {
+    let mut target = Shard::new();
+    // Both sources have the same history up to the first routes.
+    for (time, body) in [(2000, "forgotten"), (3000, "new")] {
+        let mut source = with_dead_letters();
+        route(&mut source, &[B.into()]);
+        source.time = time;
+        source.put(A, &[message(body)]);
+        source.write(|commands| commands.discard(A, &[3]));
+        route(&mut source, &[B.into()]);
+        forward(&mut source, &mut target, B);
+    }
+    assert_eq!(target.bodies(B), ["a", "b", "forgotten", "new"]);
 }
 
 #[test]
