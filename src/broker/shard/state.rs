@@ -338,7 +338,7 @@ impl ShardState {
             let dispatcher = lead.dispatchers.get(&id);
             QueueCounts {
                 ready: dispatcher.map_or(queue.len(), |dispatcher| dispatcher.ready(queue)),
-                messages: queue.len() + self.machine.kept_dead_letters(id),
+                messages: queue.len() + self.machine.outbound_dead_letters(id),
                 consumers: u32::try_from(dispatcher.map_or(0, Dispatcher::consumers)).unwrap_or(u32::MAX),
             }
         };

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ferrymq_broker::{PlacementRefusal, RestoreOrder, RestoreTarget, Statistics};
+use ferrymq_broker::{PlacementRefusal, RestoreOrder, RestoreTarget, Statistics, TopicRefusal};
 use ferrymq_core::{
     Annotations, BindingDeclaration, DeadLetterStrategy, DeathReason, ExchangeDeclaration, ExchangeKind,
     LogDeclaration, Overflow, QueueAttributes,
@@ -14,6 +14,7 @@ use super::{
     backups::{archive_in, archiving, back_up, opener},
     logs::log,
     space::alone_on,
+    topics::topic,
     *,
 };
 
@@ -293,6 +294,29 @@ async fn on_a_full_disk_dead_letters_go_only_to_consumers_and_those_for_a_delete
         assert_eq!(client.session.delete_queue(&queue("unread").name, false, false).await.unwrap(), 0);
         until_total(&cluster, 3, |it| it.deaths.dropped).await;
         until_total(&cluster, 0, |it| it.queues.outbound).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_is_not_empty_while_dead_letters_are_between_its_queues() {
+    in_time(async {
+        let disk = SimulatedDisk::new(1);
+        let cluster = alone_on(&disk, SEGMENT_BYTES).await;
+        let (node, mut client) = (cluster.node(0), cluster.client(0).await);
+        let mut life = topic("life", &["dead", "work"]);
+        life.queues[1].attributes = dying_into("work", "dead").attributes;
+        node.declare_topic(life, None).await.unwrap();
+        client.fill("work", 0..3).await;
+        // The full disk holds the dead letters back until their target has a consumer.
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until("publishers wait", || node.statistics().publishers_blocked).await;
+        reject(&client, "work", 3).await;
+        until_total(&cluster, 3, |it| it.queues.outbound).await;
+        let refused = node.remove_topic("/", "life", "o", true, true, None).await;
+        assert_eq!(refused, Err(TopicRefusal::NotEmpty { queue: "work".into(), messages: 3 }));
+        client.consume("dead", 0).await;
+        assert_eq!(bodies(&client.receive(3).await), numbers(0..3));
     })
     .await;
 }

@@ -64,6 +64,14 @@ impl ShardMachine {
         self.outbound.origins.values().map(|origin| origin.pinned.messages).sum()
     }
 
+    /// Returns how many dead letters of a queue are not known to have arrived, whatever its strategy. Once it is routed, a letter
+    /// counts for each of its targets.
+    #[must_use]
+    pub fn outbound_dead_letters(&self, queue: QueueId) -> u64 {
+        let origin = self.outbound.origins.get(&queue).filter(|origin| origin.config.is_some());
+        origin.map_or(0, |origin| origin.pinned.messages)
+    }
+
     /// Returns how many dead letters a queue with `at-least-once` keeps until they have arrived. It is not empty while it has any:
     /// its deletion drops those without a route.
     #[must_use]
