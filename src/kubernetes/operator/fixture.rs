@@ -138,6 +138,14 @@ pub(crate) fn context_with_topics(all: Vec<Topic>) -> (Context, mpsc::Receiver<O
     context_of(Stores { clusters: resources().0, topics, users: resources().0, backups: resources().0 })
 }
 
+/// That of an operator whose watches know of this cluster alone.
+pub(crate) fn context_with_cluster(cluster: MessageQueue) -> (Context, mpsc::Receiver<ObjectRef<Topic>>) {
+    let (clusters, mut writer, whole) = resources::<MessageQueue>();
+    writer.apply_watcher_event(&watcher::Event::Apply(Watched::Readable(Arc::new(cluster))));
+    whole.send_replace(true);
+    context_of(Stores { clusters, topics: resources().0, users: resources().0, backups: resources().0 })
+}
+
 /// That of an operator which asks through this client, and whose watches know of nothing.
 pub(crate) fn context_with_client(client: Client) -> Context {
     let stores =

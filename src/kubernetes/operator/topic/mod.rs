@@ -9,6 +9,7 @@ mod leftovers;
 mod moves;
 mod namespaces;
 mod plan;
+mod queue_type;
 mod status;
 
 pub(crate) use dereference::{is_neighbour, successors, wanting_queues};

@@ -58,6 +58,8 @@ struct Known {
     users: Vec<UserDeclaration>,
     /// Each set that was put, and how many topics there were then.
     hosts: Vec<(VirtualHostSet, usize)>,
+    /// The answer to the next set.
+    refuse_hosts: Option<AdminError>,
     refuse_topics: Option<AdminError>,
     /// The broker that does not start.
     broken: Option<u32>,

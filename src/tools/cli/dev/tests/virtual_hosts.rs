@@ -18,6 +18,9 @@ impl VirtualHostPort for FakeNode {
         _: Option<u64>,
     ) -> Result<Vec<VirtualHostView>, AdminError> {
         let mut known = self.cluster.known();
+        if let Some(refused) = known.refuse_hosts.take() {
+            return Err(refused);
+        }
         let topics = known.topics.len();
         known.hosts.push((set, topics));
         Ok(Vec::new())
@@ -60,4 +63,16 @@ async fn virtual_hosts_come_before_topics_and_are_cleared_only_after_the_file_ha
     }
     let put: Vec<_> = cluster.known().hosts.iter().map(|(set, topics)| (set.hosts.len(), *topics)).collect();
     assert_eq!(put, [(1, 0), (0, 1)]);
+}
+
+#[tokio::test]
+async fn a_topic_waits_for_a_default_queue_type_that_was_refused_at_first() {
+    let (home, cluster) = (Home::new(), FakeCluster::default());
+    cluster.known().refuse_hosts = Some(AdminError::new(Reason::Unavailable, "a broker is away"));
+    home.save(&SHOP.replace("replicas: 2", "replicas: 2, virtualHosts: [{name: '/', defaultQueueType: quorum}]"));
+    let dev = home.start(&cluster);
+    dev.paper.shows("no queues").await;
+    dev.stop().await;
+    let topics_before: Vec<_> = cluster.known().hosts.iter().map(|(_, topics)| *topics).collect();
+    assert_eq!(topics_before, [0]);
 }

@@ -1,0 +1,55 @@
+//! Holds back new queues until their virtual host has the default type that the cluster's spec gives it.
+//!
+//! A queue keeps the type that it is created with. One that came too early would never get the policies for the other type, nor
+//! their dead-letter exchange.
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use ferrymq_admin_api::{InMemory, InMemoryAnswer, InMemoryCall, QueueType, VirtualHost, VirtualHostView, routes};
+    use http::StatusCode;
+    use serde_json::json;
+
+    use crate::{
+        fixture::{context_with_cluster, formed, resource, topic, topic_resource, topic_view},
+        links::Link,
+        topic::{
+            apply::carry_out,
+            dereference::Observed,
+            plan::{Plan, next},
+        },
+    };
+
+    #[tokio::test]
+    async fn a_new_queue_waits_for_the_default_type_of_its_virtual_host() {
+        let cluster = "{storage: {size: 1Gi}, virtualHosts: [{name: '/', defaultQueueType: quorum}]}";
+        let spec = "{cluster: orders, queues: [{name: work}]}";
+        let other_key = "{cluster: orders, queues: [{name: work, routingKeys: [a]}]}";
+        for (default_queue_type, before, is_declared) in [
+            (None, None, false),
+            (None, Some("{cluster: orders}"), false),
+            (None, Some(other_key), true),
+            (Some(QueueType::Quorum), None, true),
+        ] {
+            let broker: InMemory = Arc::new(move |call: InMemoryCall| -> InMemoryAnswer {
+                let host = VirtualHost { name: "/".to_owned(), default_queue_type, ..VirtualHost::default() };
+                let hosts = [VirtualHostView { host, managed: false, queues: 0, policies: Vec::new() }];
+                let body = match call.route {
+                    routes::VIRTUAL_HOSTS => json!(hosts),
+                    routes::CATALOGUE => json!({"entry": 1}),
+                    _ => json!(topic_view(&topic(spec))),
+                };
+                Box::pin(std::future::ready(Some((StatusCode::OK, Bytes::from(body.to_string())))))
+            });
+            let Link { client, view } = Link::to_nobody(before.map(|before| topic_view(&topic(before))));
+            let link = Some(Link { client: client.answered_by(broker), view });
+            let (observed, wanted) = (Observed { cluster: formed(), link, ..Observed::default() }, topic(spec));
+            let (context, _looked_at) = context_with_cluster(resource(cluster));
+            let outcome =
+                carry_out(&topic_resource(spec), &wanted, &observed, next(&wanted, &observed), &context).await;
+            assert_eq!(matches!(outcome, Plan::Settled { .. }), is_declared, "{before:?}: {outcome:?}");
+        }
+    }
+}
