@@ -19,6 +19,7 @@ use crate::{
         leftovers::warn_of_leftovers,
         moves,
         plan::{Declare, Plan, next},
+        queue_type,
     },
 };
 
@@ -32,6 +33,9 @@ pub(crate) async fn carry_out(
 ) -> Plan {
     let Plan::Declare(declare) = plan else { return plan };
     let Some(link) = &observed.link else { return Plan::ClusterNotReady(observed.silence.clone()) };
+    if let Some(why) = queue_type::why_wait(topic, link, context).await {
+        return Plan::ClusterNotReady(why);
+    }
     match declare_over_left_behind(topic, link, &declare, context).await {
         Ok(view) => {
             context.links.learn(topic, Some(view.clone()));

@@ -3,6 +3,44 @@
 //! A queue keeps the type that it is created with. One that came too early would never get the policies for the other type, nor
 //! their dead-letter exchange.
 
+use ferrymq_admin_api::QueueType;
+use ferrymq_api::CheckedTopic;
+
+use crate::{cluster_state, context::Context, error::chain, links::Link};
+
+/// Returns why a topic cannot be declared yet. Only a queue that it has not declared before waits, so drift is mended at once.
+pub(super) async fn why_wait(topic: &CheckedTopic, link: &Link, context: &Context) -> Option<String> {
+    let wanted = wanted(topic, context).filter(|_| adds_queue(topic, link))?;
+    let (host, cluster) = (&topic.virtual_host, &topic.cluster);
+    let why = match link.client.virtual_hosts().await {
+        Ok(views) => {
+            // A virtual host that is missing comes with its type, and the brokers refuse the topic until then.
+            let view = views.iter().find(|view| view.host.name == *host)?;
+            if view.host.default_queue_type.unwrap_or(QueueType::Classic) == wanted {
+                return None;
+            }
+            "the brokers do not have it yet".to_owned()
+        }
+        Err(error) => chain(&error),
+    };
+    Some(format!(
+        "new queues wait for the defaultQueueType of virtual host '{host}': {why}; see VirtualHostsInSync of \
+         MessageQueue {cluster}"
+    ))
+}
+
+/// Reads the unchecked spec: the type is wanted also while a mistake elsewhere keeps the list from the brokers.
+fn wanted(topic: &CheckedTopic, context: &Context) -> Option<QueueType> {
+    let cluster = cluster_state::read(&topic.namespace, &topic.cluster, context).1?;
+    let host = cluster.spec.virtual_hosts.iter().find(|host| host.name == topic.virtual_host)?;
+    host.default_queue_type.map(Into::into)
+}
+
+fn adds_queue(topic: &CheckedTopic, link: &Link) -> bool {
+    let has = |name: &str| link.view.iter().flat_map(|view| &view.declaration.queues).any(|had| had.name == name);
+    topic.queues.iter().any(|queue| !has(&queue.name))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;

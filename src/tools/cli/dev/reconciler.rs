@@ -242,6 +242,11 @@ impl Reconciler {
                 self.outcomes.insert(resource, attempt);
                 continue;
             }
+            // A queue keeps the type that it is created with.
+            if view.is_none() && self.hosts.awaits_queue_type(&topic.virtual_host) {
+                self.outcomes.remove(&resource);
+                continue;
+            }
             let tried = self.outcomes.get(&resource).filter(|attempt| attempt.declaration == declaration);
             if tried.is_some_and(|attempt| attempt.at.elapsed() < TRY_AGAIN) {
                 continue;

@@ -45,6 +45,13 @@ impl VirtualHosts {
         }
     }
 
+    /// Returns whether the brokers may still lack the default queue type that the file gives a virtual host.
+    pub(super) fn awaits_queue_type(&self, host: &str) -> bool {
+        let mut hosts = self.wanted.iter().flat_map(|set| &set.hosts);
+        !matches!(self.attempt, Some((_, Ok(()))))
+            && hosts.any(|it| it.host.name == host && it.host.default_queue_type.is_some())
+    }
+
     /// Returns `VirtualHostsInSync`, unless neither the file nor the brokers have anything of it.
     pub(super) fn condition(&self, cluster: &str) -> Option<Condition> {
         let names: Vec<_> = self.wanted.as_ref()?.hosts.iter().map(|it| it.host.name.as_str()).collect();
