@@ -63,6 +63,7 @@ async fn a_cluster_goes_on_with_its_last_volume_once_a_person_says_so_and_with_n
         let found = cluster.node(0).recover(true).await.unwrap();
         assert!(found.queues.starts_with("12 queues, of which 'q0'") && found.newest.is_some(), "{found:?}");
         assert!(found.missing.iter().any(|it| it.starts_with("12 queues")), "{found:?}");
+        assert!(found.missing.iter().any(|it| it.contains("policies")), "{found:?}");
         assert!(found.others.len() == 2 && found.others.iter().all(|it| it.contains("has lost its data")), "{found:?}");
         assert!(cluster.node(1).recover(false).await.is_err(), "it has nothing");
         assert_eq!(cluster.node(0).recover(false).await, Ok(found));
