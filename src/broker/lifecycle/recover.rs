@@ -215,6 +215,11 @@ impl Lifecycle {
                  those users log in as before"
                     .to_owned(),
             );
+            missing.push(
+                "the last changes of policies, queue attributes and bindings, where only the others knew of them: the \
+                 earlier ones act at once, so a lower length or a missing route for dead letters can remove messages"
+                    .to_owned(),
+            );
         }
         let store = self.local.store.clone();
         let newest = task::blocking(move || store.last_time()).await;
