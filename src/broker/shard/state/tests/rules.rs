@@ -109,6 +109,22 @@ async fn a_queue_does_not_expire_before_all_its_dead_letters_are_found() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_queue_outlasts_the_shorter_ttl_of_a_message_that_was_stamped_ahead() {
+    let (message_ttl, expires, dead_letter_exchange) = (Some(1000), Some(2000), Some("dlx".into()));
+    let (mut state, told, clock) =
+        shard_with(QueueAttributes { message_ttl, expires, dead_letter_exchange, ..<_>::default() });
+    state.claim(1, 2, Claims::default());
+    state.apply(Applied { index: 2, term: 1, time: 3001 }, Bytes::new(), &mut Vec::new());
+    apply(&mut state, 2, |commands| commands.put(&[QUEUE.into()], &message(1)));
+    for _ in 0..6 {
+        clock.fetch_add(1000, Ordering::Relaxed);
+        pass(&mut state, 1).await;
+        assert!(told.deserted.lock().unwrap().is_empty() || *told.expired.lock().unwrap() == [1, 2]);
+    }
+    assert_eq!(*told.deserted.lock().unwrap(), [QUEUE]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_removes_nothing_before_it_has_compared_the_attributes() {
     let (mut state, told, clock) = shard_with(QueueAttributes { message_ttl: Some(900), ..<_>::default() });
     state.rules_in(2).unwrap().unverified.insert(QUEUE);
