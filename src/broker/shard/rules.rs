@@ -33,6 +33,8 @@ struct QueueRules {
     is_enforced: Option<bool>,
     /// Since when a queue that expires has had no consumer, declaration or get.
     unused_since: Option<Instant>,
+    /// The most that the shard's stamps were ahead of the agreed time. Its messages can expire late by as much.
+    stamped_ahead: Duration,
     /// The active consumer whose node was told so.
     announced: Option<ConsumerKey>,
     /// The consumer that earlier leaders activated last, until this one dispatches.
@@ -138,6 +140,10 @@ impl LeaderState {
         let time = (self.rules.time)()?;
         let stamped = machine.now(time);
         dispatcher.advance(if stamped - time <= BELIEVED_AHEAD { stamped } else { time });
+        if stamped > time {
+            let ahead = &mut self.rules.queues.entry(id).or_default().stamped_ahead;
+            *ahead = Duration::from_millis(stamped - time).max(*ahead);
+        }
         Some(time)
     }
 
@@ -178,11 +184,14 @@ impl LeaderState {
         let is_consumed = self.dispatchers.get(&id).is_some_and(|dispatcher| dispatcher.consumers() > 0);
         let is_unknown =
             self.is_paused || self.may_have_untold_consumer(id) || self.rules.silent.values().any(|runs| *runs);
-        let may_owe_dead_letters = queue.config()?.attributes.dead_letter_exchange.is_some()
-            && !queue.is_empty()
+        let may_dead_letter = queue.config()?.attributes.dead_letter_exchange.is_some() && !queue.is_empty();
+        let may_owe_dead_letters = may_dead_letter
             && (self.dispatchers.get(&id).is_some_and(Dispatcher::awaits_removals) || (self.rules.time)().is_none());
         let least = if self.is_closing(id) || may_owe_dead_letters { LOOK_AGAIN } else { Duration::ZERO };
-        let since = &mut self.rules.queues.entry(id).or_default().unused_since;
+        let known = self.rules.queues.entry(id).or_default();
+        // Frameworks delay messages in queues that expire shortly after them.
+        let expires = if may_dead_letter { expires.saturating_add(known.stamped_ahead) } else { expires };
+        let since = &mut known.unused_since;
         if is_consumed || is_unknown {
             *since = None;
             return (!is_consumed).then_some(LOOK_AGAIN);
