@@ -124,8 +124,9 @@ impl Replicas {
 #[cfg(test)]
 mod tests {
     use bytes::{Bytes, BytesMut};
-    use ferrymq_core::{ExchangeName, Message, Properties, RoutingKey};
-    use ferrymq_queue::{CommandWriter, Outcome, Request, encode_request};
+    use ferrymq_core::{ExchangeName, Message, Properties, QueueAttributes, QueueName, RoutingKey, VirtualHostName};
+    use ferrymq_queue::{CommandWriter, Outcome, QueueConfig, Request, encode_request};
+    use ferrymq_replication::{Applied, Machine as _};
 
     use super::*;
     use crate::{
@@ -165,6 +166,25 @@ mod tests {
         }
         node.peers.links.close();
         listening.abort();
+    }
+
+    #[tokio::test]
+    async fn no_queue_expires_while_a_running_node_is_out_of_reach() {
+        let (node, queue, term) = leader().await;
+        let replica = node.replicas.get(queue.shard).unwrap();
+        let (virtual_host, name) = (VirtualHostName::root(), QueueName::new("q").unwrap());
+        let attributes = QueueAttributes { expires: Some(0), ..<_>::default() };
+        let (mut commands, mut entry) = (CommandWriter::default(), BytesMut::new());
+        commands.configure(queue.id, &QueueConfig { revision: 1, virtual_host, name, attributes }, None);
+        encode_request(&Request { node: 2, session: 1, sequence: 1, commands: commands.take() }, &mut entry);
+        replica.group.machine().apply(Applied { index: 100, term, time: 1 }, entry.freeze(), &mut Vec::new());
+        for (reached, stays) in [(BTreeSet::from([3]), true), (BTreeSet::new(), false)] {
+            node.replicas.reconcile_queues(&mut InFlight::default(), &reached);
+            let mut state = replica.group.machine();
+            state.note_use(queue.id.get());
+            state.fire_timer(true);
+            assert_eq!(state.count(&[queue.id.get()]).is_some(), stays);
+        }
     }
 
     /// Runs a step that finds the same to do in a shard each time.
