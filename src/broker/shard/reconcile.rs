@@ -61,6 +61,7 @@ impl Replicas {
     /// may still have consumers, and so may those within reach: what they tell waits behind the messages on their links.
     pub(crate) fn reconcile_queues(self: &Arc<Self>, under_way: &mut InFlight, reached: &BTreeSet<NodeId>) {
         under_way.forget_ended();
+        let misses_running_node = reached.iter().any(|node| !self.peers.is_within_reach(*node));
         let mut running = reached.clone();
         running.extend(
             self.peers.links.peers().into_iter().map(|(node, _)| node).filter(|node| self.peers.is_within_reach(*node)),
@@ -75,6 +76,9 @@ impl Replicas {
             let (there, gone, remembers): (BTreeSet<u64>, Vec<QueueId>, usize) = {
                 let mut state = replica.group.machine();
                 state.find_deserted_or_wait_for(&running);
+                if let Some(rules) = state.rules_in(replica.serves().unwrap_or(0)) {
+                    rules.misses_running_node = misses_running_node;
+                }
                 let machine = state.machine();
                 let missing = wanted.iter().filter_map(|id| QueueId::new(*id)).filter(|id| machine.is_gone(*id));
                 (machine.queues().map(|(id, _)| id.get()).collect(), missing.collect(), machine.remembers_gone())

@@ -54,6 +54,8 @@ pub(super) struct Rules {
     pub(super) unverified: BTreeSet<QueueId>,
     /// When clients were last found unable to connect. No queue counts as unused before that.
     pub(super) last_outage: Option<Instant>,
+    /// Whether a running node was out of reach at the last look. It accepts declarations and consumers without this leader.
+    pub(super) misses_running_node: bool,
     activations: u64,
     /// Nodes that have not told who consumes there, and whether each was known to run at the last look.
     silent: BTreeMap<NodeId, bool>,
@@ -69,6 +71,7 @@ impl Rules {
             more_to_compare: watch::Sender::default(),
             unverified: BTreeSet::new(),
             last_outage: None,
+            misses_running_node: false,
             activations: 0,
             silent: BTreeMap::new(),
         }
@@ -182,8 +185,10 @@ impl LeaderState {
     pub(super) fn until_expiry(&mut self, id: QueueId, queue: &Queue) -> Option<Duration> {
         let expires = Duration::from_millis(queue.config()?.attributes.expires?);
         let is_consumed = self.dispatchers.get(&id).is_some_and(|dispatcher| dispatcher.consumers() > 0);
-        let is_unknown =
-            self.is_paused || self.may_have_untold_consumer(id) || self.rules.silent.values().any(|runs| *runs);
+        let is_unknown = self.is_paused
+            || self.rules.misses_running_node
+            || self.may_have_untold_consumer(id)
+            || self.rules.silent.values().any(|runs| *runs);
         let may_dead_letter = queue.config()?.attributes.dead_letter_exchange.is_some() && !queue.is_empty();
         let may_owe_dead_letters = may_dead_letter
             && (self.dispatchers.get(&id).is_some_and(Dispatcher::awaits_removals) || (self.rules.time)().is_none());
