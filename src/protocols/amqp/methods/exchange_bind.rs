@@ -18,11 +18,7 @@ pub(crate) async fn bind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let binding = binding(method.source, method.destination, method.routing_key, &method.arguments)?;
     let answer = move |connection: &mut Connection<'_, S, T>, done: Result<(), Refusal>| {
-        done.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, ExchangeBindOk {});
-        }
-        Ok(())
+        connection.fail_or_answer(number, method.nowait, done.map(|()| ExchangeBindOk {}))
     };
     connection.ask(number, connection.session.bind_exchange(binding), answer).await
 }
@@ -34,11 +30,7 @@ pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let binding = binding(method.source, method.destination, method.routing_key, &method.arguments)?;
     let answer = move |connection: &mut Connection<'_, S, T>, done: Result<(), Refusal>| {
-        done.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, ExchangeUnbindOk {});
-        }
-        Ok(())
+        connection.fail_or_answer(number, method.nowait, done.map(|()| ExchangeUnbindOk {}))
     };
     let what = format!("unbinding of exchange '{}'", binding.destination);
     connection.ask_to_remove(number, method.nowait, what, connection.session.unbind_exchange(binding), answer).await

@@ -8,7 +8,7 @@ use crate::{
     codec::{ExchangeDeclare, ExchangeDeclareOk},
     connection::Connection,
     convert,
-    fault::{Exception, Stop},
+    fault::Stop,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -18,11 +18,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let name = convert::named_exchange(method.exchange)?;
     let answer = move |connection: &mut Connection<'_, S, T>, declared: Result<(), Refusal>| {
-        declared.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, ExchangeDeclareOk {});
-        }
-        Ok(())
+        connection.fail_or_answer(number, method.nowait, declared.map(|()| ExchangeDeclareOk {}))
     };
     let session = connection.session;
     if method.passive {

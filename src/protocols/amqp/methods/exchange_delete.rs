@@ -7,7 +7,7 @@ use crate::{
     codec::{ExchangeDelete, ExchangeDeleteOk},
     connection::Connection,
     convert,
-    fault::{Exception, Stop},
+    fault::Stop,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -18,11 +18,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let (name, session) = (convert::named_exchange(method.exchange)?, connection.session);
     let what = format!("deletion of exchange '{name}'");
     let deleted = move |connection: &mut Connection<'_, S, T>, deleted: Result<(), Refusal>| {
-        deleted.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, ExchangeDeleteOk {});
-        }
-        Ok(())
+        connection.fail_or_answer(number, method.nowait, deleted.map(|()| ExchangeDeleteOk {}))
     };
     connection
         .ask_to_remove(

@@ -1,9 +1,10 @@
 //! One file a method: parse, do, answer.
 
-use ferrymq_core::{ByteString, QueueName, Session};
+use ferrymq_core::{ByteString, QueueName, Refusal, Session};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{
+    codec::Method,
     connection::{Connection, Then},
     convert,
     fault::{Code, Exception, Stop},
@@ -45,6 +46,20 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
             Ok(())
         });
         self.ask_boxed(number, Box::pin(request), then, (!nowait).then_some(given_up))
+    }
+
+    /// Fails with the refusal, or sends the answer unless the client wants none.
+    fn fail_or_answer(
+        &mut self,
+        number: u16,
+        nowait: bool,
+        outcome: Result<impl Into<Method>, Refusal>,
+    ) -> Result<(), Stop> {
+        let answer = outcome.map_err(Exception::from)?;
+        if !nowait {
+            self.send(number, answer);
+        }
+        Ok(())
     }
 
     /// The queue that is meant: an empty name stands for the one that the channel declared last.

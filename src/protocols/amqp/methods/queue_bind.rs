@@ -18,11 +18,7 @@ pub(crate) async fn bind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<(), Stop> {
     let binding = binding(connection, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
     let bound = move |connection: &mut Connection<'_, S, T>, bound: Result<(), Refusal>| {
-        bound.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, QueueBindOk {});
-        }
-        Ok(())
+        connection.fail_or_answer(number, method.nowait, bound.map(|()| QueueBindOk {}))
     };
     connection.ask(number, connection.session.bind(binding), bound).await
 }
@@ -35,9 +31,7 @@ pub(crate) async fn unbind<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let binding = binding(connection, number, method.queue, method.exchange, method.routing_key, &method.arguments)?;
     let what = format!("unbinding of queue '{}'", binding.queue);
     let unbound = move |connection: &mut Connection<'_, S, T>, unbound: Result<(), Refusal>| {
-        unbound.map_err(Exception::from)?;
-        connection.send(number, QueueUnbindOk {});
-        Ok(())
+        connection.fail_or_answer(number, false, unbound.map(|()| QueueUnbindOk {}))
     };
     connection.ask_to_remove(number, false, what, connection.session.unbind(binding), unbound).await
 }

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     codec::{QueueDelete, QueueDeleteOk},
     connection::Connection,
-    fault::{Exception, Stop},
+    fault::Stop,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -18,11 +18,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let what = format!("deletion of queue '{queue}'");
     let (if_unused, if_empty) = (method.if_unused, method.if_empty);
     let deleted = move |connection: &mut Connection<'_, S, T>, messages: Result<u64, Refusal>| {
-        let messages = messages.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, QueueDeleteOk { message_count: u32::try_from(messages).unwrap_or(u32::MAX) });
-        }
-        Ok(())
+        let answer = messages.map(|count| QueueDeleteOk { message_count: u32::try_from(count).unwrap_or(u32::MAX) });
+        connection.fail_or_answer(number, method.nowait, answer)
     };
     connection
         .ask_to_remove(

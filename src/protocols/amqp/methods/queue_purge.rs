@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::{
     codec::{QueuePurge, QueuePurgeOk},
     connection::Connection,
-    fault::{Exception, Stop},
+    fault::Stop,
 };
 
 pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
@@ -17,11 +17,8 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let (queue, session) = (connection.queue(number, method.queue)?, connection.session);
     let what = format!("purge of queue '{queue}'");
     let purged = move |connection: &mut Connection<'_, S, T>, messages: Result<u64, Refusal>| {
-        let messages = messages.map_err(Exception::from)?;
-        if !method.nowait {
-            connection.send(number, QueuePurgeOk { message_count: u32::try_from(messages).unwrap_or(u32::MAX) });
-        }
-        Ok(())
+        let answer = messages.map(|count| QueuePurgeOk { message_count: u32::try_from(count).unwrap_or(u32::MAX) });
+        connection.fail_or_answer(number, method.nowait, answer)
     };
     connection
         .ask_to_remove(number, method.nowait, what, async move { session.purge_queue(&queue).await }, purged)
