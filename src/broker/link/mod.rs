@@ -10,6 +10,7 @@
 //! | `connection.rs` | an open connection: frames out and in, pings |
 //! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
 //! | `names.rs` | lookups of names by the operating system, shared by all who ask |
+//! | `opening.rs` | opens a connection: the lookup of a name, and the hello |
 //! | `dial.rs` | connections to one other node, kept up |
 //! | `allowance.rs` | bounds the direct replies that wait on a link |
 //! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
@@ -34,6 +35,7 @@ mod leaders;
 mod listen;
 mod names;
 mod network;
+mod opening;
 mod peers;
 mod pings;
 mod reach;
@@ -53,11 +55,12 @@ pub(crate) use call::{
     Attachment, CLAIMED_TOGETHER, Call, Claimed, Claims, GetReply, HeldBy, Notice, QueueCounts, Reply, ShardReport,
     Shortage, Tell, decode, encode,
 };
-pub(crate) use dial::{Peer, ask, find, is_another_node, who_is_at};
+pub(crate) use dial::{Peer, ask};
 pub(crate) use frame::Hello;
 pub(crate) use listen::listen;
 pub use names::resolve;
 pub use network::{Accepting, Connecting, Listener, Lookup, Network, Stream, Tcp, without_lookup};
+pub(crate) use opening::{find, is_another_node, who_is_at};
 pub(crate) use peers::{ANOTHER_TOKEN, ANOTHER_VOLUME, Peers};
 pub(crate) use usage::{Account, Usage};
 
