@@ -58,6 +58,7 @@ mod sources;
 mod space;
 mod statistics;
 mod taken_out;
+mod topic_removal;
 mod topics;
 mod transactions;
 mod users;
