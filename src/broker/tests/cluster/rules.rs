@@ -275,3 +275,40 @@ async fn a_policy_acts_on_a_queue_that_nobody_uses_and_ends_before_the_next_publ
     })
     .await;
 }
+
+/// The feature is for the clock.
+#[cfg(feature = "simulation")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_sets_back_the_time_of_a_shard_that_a_wrong_clock_has_put_ahead() {
+    use ferrymq_replication::task::time_of_day;
+
+    use crate::until;
+
+    const MINUTE: u64 = 60_000;
+
+    in_time(async {
+        let is_ahead = |cluster: &Cluster| {
+            cluster.node(0).replica_states().iter().any(|state| state.time > time_of_day() + MINUTE)
+        };
+        let mut cluster = Cluster::of(1).await;
+        cluster.stop(0).await;
+        cluster.start_ahead(0, 60 * MINUTE).await;
+        cluster.all_serve().await;
+        let mut client = cluster.client(0).await;
+        declare(&client, "q", |it| it.max_length = Some(10)).await;
+        assert_eq!(publish(&mut client, [message("q", "early")]).await, [true]);
+        until("the shard's time is ahead", || is_ahead(&cluster)).await;
+        drop(client);
+
+        cluster.stop(0).await;
+        cluster.start(0).await;
+        cluster.all_serve().await;
+        let mut client = cluster.client(0).await;
+        // This also shows that the shard has applied the entries with the wrong stamps.
+        assert_eq!(client.session.purge_queue(&queue("q").name).await, Ok(1));
+        until("the shard's time is set back", || !is_ahead(&cluster)).await;
+        assert_eq!(publish(&mut client, [annotated("q", "brief", |it| it.ttl = Some(1))]).await, [true]);
+        until("the message expires", || cluster.node(0).statistics().deaths.expired == 1).await;
+    })
+    .await;
+}
