@@ -358,3 +358,47 @@ async fn a_cluster_that_is_restored_under_its_old_id_has_its_delayed_messages_an
     })
     .await;
 }
+
+/// The feature is for the clock.
+#[cfg(feature = "simulation")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_do_not_reach_a_new_virtual_host_of_the_same_name() {
+    in_time(async {
+        let mut cluster = Cluster::of(1).await;
+        let shop = || VirtualHostName::new("shop").unwrap();
+        cluster.node(0).put_virtual_host("shop".into(), <_>::default()).await.unwrap();
+        let mut client = cluster.client_in(0, shop()).await;
+        let mut work = queue("work");
+        work.attributes.dead_letter_exchange = Some(String::new());
+        work.attributes.dead_letter_strategy = Some(DeadLetterStrategy::AtLeastOnce);
+        client.session.declare_queue(work).await.unwrap();
+        client.declare("present").await;
+        declare_later(&client, &["work"]).await;
+        for key in ["missing", "present"] {
+            let message = Message { exchange: ExchangeName::new("later").unwrap(), ..message(key, key) };
+            client.published += 1;
+            client.session.publish(message, None, Some(Tag { channel: 1, sequence: client.published })).await.unwrap();
+        }
+        client.all_confirmed().await;
+        reject(&client, "work", 2).await;
+        // Dead letters are routed in order: when the second arrives, the first waits for its next attempt.
+        client.consume("present", 0).await;
+        assert_eq!(bodies(&client.receive(1).await), ["present"]);
+        until_total(&cluster, 1, |it| it.queues.outbound).await;
+        drop(client);
+
+        cluster.node(0).remove_virtual_host("shop".into()).await.unwrap();
+        until_total(&cluster, 0, |it| it.queues.queues).await;
+        cluster.node(0).put_virtual_host("shop".into(), <_>::default()).await.unwrap();
+        cluster.client_in(0, shop()).await.declare("missing").await;
+        assert_eq!(total(&cluster, |it| it.queues.outbound), 1, "the dead letter outlasts its virtual host");
+
+        // The next attempt is due after the restart.
+        cluster.stop(0).await;
+        cluster.start_ahead(0, HOUR).await;
+        cluster.all_serve().await;
+        until_total(&cluster, 1, |it| it.deaths.dropped + it.queues.ready).await;
+        assert_eq!(cluster.client_in(0, shop()).await.messages("missing").await, Ok(0));
+    })
+    .await;
+}

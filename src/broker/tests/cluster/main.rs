@@ -223,10 +223,14 @@ impl Cluster {
     }
 
     async fn client(&self, ordinal: usize) -> Client {
+        self.client_in(ordinal, VirtualHostName::root()).await
+    }
+
+    async fn client_in(&self, ordinal: usize, host: VirtualHostName) -> Client {
         let node = self.node(ordinal);
         let identity = node.authenticate(login("guest", "guest", [127, 0, 0, 1].into())).await.unwrap();
         let (sender, events) = events();
-        let session = node.open(&identity, VirtualHostName::root(), sender).await.unwrap();
+        let session = node.open(&identity, host, sender).await.unwrap();
         Client { session, events, published: 0, confirmed: Vec::new(), arrived: Vec::new() }
     }
 }
