@@ -1,12 +1,12 @@
 //! The end of a seed with tokens: transactions commit again, the cluster comes to rest, and each token is in one place.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use ferrymq_testkit::Chance;
 use tokio::time::Instant;
 
 use crate::{
-    Failure,
+    Coverage, Failure,
     clients::Tokens,
     schedule::wait,
     world::{LOOK, World, lock},
@@ -30,6 +30,22 @@ pub(crate) async fn until_committed(world: &mut World, tokens: &Tokens) -> Resul
         }
     };
     wait(world, WITHIN, "no transaction was committed, though nothing is wrong", committed).await
+}
+
+/// Counts the policies that were set, and the dead letters that the full queue has left at their sources.
+pub(crate) async fn count_changes(world: &mut World, tokens: &Tokens, coverage: &mut Coverage) -> Result<(), Failure> {
+    // All that is not refused arrives meanwhile.
+    world.pass(DUE_WITHIN).await?;
+    let nodes = world.ordinals_up().into_iter().filter_map(|ordinal| world.up_at(ordinal));
+    let waiting: u64 = nodes.map(|(_, node)| node.statistics().queues.outbound).sum();
+    coverage.tokens.insert("dead letters that waited for room".to_owned(), waiting);
+    coverage.tokens.insert("policies set".to_owned(), tokens.policies_set.load(Ordering::Relaxed));
+    Ok(())
+}
+
+/// Lets the dead-letter queue take all that waits for it. The cluster cannot come to rest before that.
+pub(crate) async fn make_room(world: &mut World, tokens: &Tokens, chance: &mut Chance) -> Result<(), Failure> {
+    wait(world, WITHIN, "no policy can be set, though nothing is wrong", tokens.lift_limit(chance)).await
 }
 
 /// Waits until nothing is held, locked, undecided or on its way, at two looks in a row.
@@ -90,6 +106,10 @@ pub(crate) async fn audit(
     chance: &mut Chance,
 ) -> Result<(), Failure> {
     const LATE: &str = "the queues of tokens are not empty in time";
+    // A backup is older than the removal of the limit.
+    if tokens.changes_rules && backup.is_some() {
+        make_room(world, tokens, chance).await?;
+    }
     until_at_rest(world).await?;
     let until = Instant::now() + WITHIN;
     while !wait(world, WITHIN, LATE, tokens.take_inventory(chance)).await? {

@@ -53,7 +53,7 @@ pub use coverage::Coverage;
 pub use faults::Fault;
 pub use ferrymq_replication::simulation::Flaw;
 pub(crate) use network::Links;
-pub use plan::has_tokens;
+pub use plan::{RULES_CHANGE_FROM, has_tokens};
 pub use schedule::{Outcome, simulate};
 pub(crate) use story::Story;
 

@@ -11,6 +11,8 @@ const MOST_HELD_BYTES: u64 = 200_000;
 /// The same where bases are to be outrun. Clients write some 30,000 a second, which wait for up to a second and a half where
 /// nothing is wrong.
 const LITTLE_HELD_BYTES: u64 = 80_000;
+/// The first seed in which the rules of queues may change. Tests rely on the stories of lower ones.
+pub const RULES_CHANGE_FROM: u64 = 1000;
 
 /// What a seed has beside what all have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +67,11 @@ pub(crate) struct Plan {
 #[must_use]
 pub fn has_tokens(seed: u64, flaw: Option<Flaw>) -> bool {
     Plan::new(&mut Chance::new(seed), flaw).has_tokens
+}
+
+/// Whether policies change the rules of the queues of tokens, if this seed has any. The choice uses up no number.
+pub(crate) fn changes_rules(seed: u64, flaw: Option<Flaw>) -> bool {
+    flaw.is_none() && seed >= RULES_CHANGE_FROM && Chance::new(seed).branch(4).one_in(2)
 }
 
 impl Plan {

@@ -14,10 +14,10 @@ use tokio::{
 
 use crate::{
     Coverage, Failure, Fault, Story,
-    audit::{audit, until_at_rest, until_committed},
+    audit::{audit, count_changes, make_room, until_at_rest, until_committed},
     backups::Backups,
     clients::{Clients, LOG, SHORT_LOG, Tokens},
-    plan::{Extra, Plan},
+    plan::{Extra, Plan, changes_rules},
     reach::Reach,
     restoring::restored,
     throwing::InFlight,
@@ -114,7 +114,7 @@ async fn schedule(seed: u64, flaw: Option<Flaw>) -> Outcome {
     let story = Story::new(Instant::now());
     let mut coverage = Coverage::default();
     let history = Arc::new(Mutex::new(History::new(ORDERED.into_iter().chain([WAITING]))));
-    let failure = run(Chance::new(seed), flaw, &story, &history, &mut coverage).await.err();
+    let failure = run(seed, flaw, &story, &history, &mut coverage).await.err();
     let history = lock(&history);
     let is_confirmed = |event: &&(u64, Event)| matches!(event, (_, Event::Confirmed { .. }));
     story.note(history.events().len());
@@ -130,12 +130,13 @@ async fn schedule(seed: u64, flaw: Option<Flaw>) -> Outcome {
 }
 
 async fn run(
-    mut chance: Chance,
+    seed: u64,
     flaw: Option<Flaw>,
     story: &Story,
     history: &Arc<Mutex<History>>,
     coverage: &mut Coverage,
 ) -> Result<(), Failure> {
+    let mut chance = Chance::new(seed);
     let reach = Reach::new(history.clone());
     let plan = Plan::new(&mut chance, flaw);
     let mut world = World::form(plan, chance.branch(1), story.clone(), reach.clone()).await?;
@@ -168,7 +169,7 @@ async fn run(
         programs.spawn(clients.clone().read(log, chance.branch(50 + number)));
     }
     let published: Vec<u32> = all.iter().copied().chain(logs).collect();
-    let tokens = plan.has_tokens.then(|| Tokens::new(clients.clone(), story.clone()));
+    let tokens = plan.has_tokens.then(|| Tokens::new(clients.clone(), story.clone(), changes_rules(seed, flaw)));
     if let Some(tokens) = &tokens {
         programs.spawn(tokens.clone().run(chance.branch(110)));
     }
@@ -202,6 +203,10 @@ async fn run(
     if let Some(complaint) = clients.complaint() {
         return Err(world.failure(complaint));
     }
+    if let Some(tokens) = tokens.as_ref().filter(|tokens| tokens.changes_rules) {
+        count_changes(&mut world, tokens, coverage).await?;
+        make_room(&mut world, tokens, &mut chance).await?;
+    }
     if let Some(store) = world.store.clone() {
         // Where no backup is complete, all that is archived is restored.
         let backup = if plan.extra == Some(Extra::Backups) { backups.pick(&mut chance) } else { None };
@@ -219,7 +224,7 @@ async fn run(
     }
     if let Some(tokens) = &tokens {
         audit(&mut world, tokens, None, &mut chance).await?;
-        coverage.tokens = lock(&tokens.ledger).figures();
+        coverage.tokens.extend(lock(&tokens.ledger).figures());
     }
     if has_logs {
         let read = clients.read_whole(LOG, &mut chance);

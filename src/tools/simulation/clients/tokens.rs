@@ -4,13 +4,15 @@
 //! |---|---|
 //! | `tokens/topology.rs` | the queues, and the ways into them |
 //! | `tokens/moving.rs` | publishes and transactions |
+//! | `tokens/policies.rs` | changes of the rules, and the limit of the dead-letter queue |
 //! | `tokens/inventory.rs` | what is in the queues at the end |
 
 mod inventory;
 mod moving;
+mod policies;
 mod topology;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::AtomicU64};
 
 use ferrymq_core::Delivery;
 use ferrymq_testkit::{Chance, Ledger, Sighting};
@@ -33,14 +35,25 @@ const COMMIT_TAKES: u64 = 25;
 pub(crate) struct Tokens {
     pub(crate) clients: Clients,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
+    /// Policies change the rules of the queues, and the dead-letter queue is often full.
+    pub(crate) changes_rules: bool,
+    /// How many policies are known to have been set.
+    pub(crate) policies_set: Arc<AtomicU64>,
     story: Story,
     /// Notified when a commit begins.
     committing: Arc<Notify>,
 }
 
 impl Tokens {
-    pub(crate) fn new(clients: Clients, story: Story) -> Self {
-        Self { clients, ledger: Arc::default(), story, committing: Arc::default() }
+    pub(crate) fn new(clients: Clients, story: Story, changes_rules: bool) -> Self {
+        Self {
+            clients,
+            ledger: Arc::default(),
+            changes_rules,
+            policies_set: Arc::default(),
+            story,
+            committing: Arc::default(),
+        }
     }
 
     /// Returns clients of a restored cluster, with a copy of the ledger.
@@ -54,7 +67,7 @@ impl Tokens {
         sleep(chance.millis(100, 2000)).await;
         loop {
             let Some(producer) = self.connect(&mut chance).await else { return };
-            if topology::declare(&producer).await {
+            if topology::declare(&producer, self.changes_rules).await {
                 break;
             }
         }
@@ -63,6 +76,9 @@ impl Tokens {
         programs.spawn(self.clone().publish(chance.branch(0)));
         for number in 1..=MOVERS {
             programs.spawn(self.clone().transact(chance.branch(number)));
+        }
+        if self.changes_rules {
+            programs.spawn(self.clone().change_rules(chance.branch(MOVERS + 1)));
         }
         programs.join_all().await;
     }

@@ -4,11 +4,13 @@
 
 use std::process::{Command, Output};
 
-use ferrymq_simulation::{Flaw, has_tokens};
+use ferrymq_simulation::{Flaw, RULES_CHANGE_FROM, has_tokens};
 use ferrymq_testkit::first_fresh_seed;
 
 /// Seeds that every run goes through.
 const FIXED: u32 = 120;
+/// Further seeds with tokens. The rules of queues change in about half of them.
+const CHANGING: u32 = 16;
 /// Seeds that nobody went through before.
 const FRESH: u32 = 60;
 /// Within so many seeds a broken promise is noticed.
@@ -40,6 +42,17 @@ fn every_promise_is_kept_whatever_fails() {
     assert!(stand_ins.is_some_and(|count| count != "0"), "no log outran its base: {text}");
     let tokens: Vec<&str> = text.lines().filter(|line| line.starts_with("tokens, ")).collect();
     assert!(!tokens.is_empty() && !tokens.iter().any(|line| line.ends_with(": 0")), "tokens missed a way: {text}");
+}
+
+#[test]
+fn every_token_is_accounted_for_though_rules_change_and_the_dead_letter_queue_is_full() {
+    let output = simulate(&["--tokens", "--seeds", &CHANGING.to_string(), "--first", &RULES_CHANGE_FROM.to_string()]);
+    let text = printed(&output);
+    assert!(output.status.success(), "{text}");
+    for figure in ["tokens, policies set: ", "tokens, dead letters that waited for room: "] {
+        let count = text.lines().find_map(|line| line.strip_prefix(figure));
+        assert!(count.is_some_and(|count| count != "0"), "{figure}none: {text}");
+    }
 }
 
 #[test]

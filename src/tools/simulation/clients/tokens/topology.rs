@@ -6,8 +6,8 @@
 //! ```
 
 use ferrymq_core::{
-    Annotations, BindingDeclaration, ExchangeDeclaration, ExchangeKind, ExchangeName, Headers, Message, Order,
-    Overflow, Properties, QueueAttributes, QueueDeclaration, RoutingKey,
+    Annotations, BindingDeclaration, DeadLetterStrategy, ExchangeDeclaration, ExchangeKind, ExchangeName, Headers,
+    Message, Order, Overflow, Properties, QueueAttributes, QueueDeclaration, QueueType, RoutingKey,
 };
 use ferrymq_testkit::{Chance, Token};
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ use crate::{
     world::lock,
 };
 
-/// It has no rules.
+/// It is declared without rules.
 pub(super) const PLAIN: u32 = 200;
 /// It has priorities and a delivery limit, and some of its messages have a time to live.
 pub(super) const WORK: u32 = 201;
@@ -34,9 +34,9 @@ pub(super) const DEAD: u32 = 205;
 pub(super) const QUEUES: [u32; 6] = [PLAIN, WORK, EXPIRING, SHORT, RANKED, DEAD];
 
 pub(super) const RANKED_LENGTH: u64 = 30;
-const MAX_PRIORITY: u8 = 5;
+pub(super) const MAX_PRIORITY: u8 = 5;
 /// Milliseconds that messages live in `EXPIRING`, and at most by a time to live of their own.
-const TTL: u64 = 400;
+pub(super) const TTL: u64 = 400;
 /// The longest delay, in milliseconds.
 const MAX_DELAY: u64 = 2000;
 const BEHIND_DELAY: [u32; 2] = [PLAIN, WORK];
@@ -57,6 +57,19 @@ fn attributes(queue: u32) -> QueueAttributes {
     }
 }
 
+/// Returns what a queue is declared with where policies change its rules.
+fn attributes_under_policies(queue: u32) -> QueueAttributes {
+    let retries = QueueAttributes { dead_letter_strategy: Some(DeadLetterStrategy::AtLeastOnce), ..attributes(queue) };
+    match queue {
+        // Only a quorum queue takes a delivery limit from a policy. It always has priorities.
+        WORK => {
+            QueueAttributes { queue_type: Some(QueueType::Quorum), max_priority: None, delivery_limit: None, ..retries }
+        }
+        EXPIRING => retries,
+        _ => attributes(queue),
+    }
+}
+
 fn delayed_exchange() -> ExchangeName {
     ExchangeName::new("delayed").expect("a word is a name")
 }
@@ -66,13 +79,11 @@ fn key(queue: u32) -> RoutingKey {
 }
 
 /// Declares all of it, and returns whether that is known to be done.
-pub(super) async fn declare(producer: &Producer<'_>) -> bool {
+pub(super) async fn declare(producer: &Producer<'_>, changes_rules: bool) -> bool {
     let all = async {
         for queue in QUEUES {
-            producer
-                .declare_as(QueueDeclaration { attributes: attributes(queue), ..plain(queue) })
-                .await
-                .then_some(())?;
+            let attributes = if changes_rules { attributes_under_policies(queue) } else { attributes(queue) };
+            producer.declare_as(QueueDeclaration { attributes, ..plain(queue) }).await.then_some(())?;
         }
         let exchange = ExchangeDeclaration {
             name: delayed_exchange(),
@@ -98,7 +109,13 @@ impl Tokens {
     /// Returns a new token for one of these queues, and its message.
     pub(super) fn issue(&self, queues: &[u32], chance: &mut Chance) -> (usize, Message) {
         let (queue, now) = (chance.pick(queues).copied().unwrap_or(PLAIN), self.story.now());
-        let rules = attributes(queue);
+        let mut rules = attributes(queue);
+        // A policy may have set these by the time that the token arrives.
+        match queue {
+            PLAIN if self.changes_rules => rules.max_priority = Some(MAX_PRIORITY),
+            WORK if self.changes_rules => rules.message_ttl = Some(TTL),
+            _ => {}
+        }
         let delay = (BEHIND_DELAY.contains(&queue) && chance.one_in(3)).then(|| 1 + chance.below(MAX_DELAY));
         let ttl = (queue == WORK && chance.one_in(4)).then(|| chance.below(TTL));
         let priority = rules.max_priority.map(|highest| chance.below(u64::from(highest) + 1) as u8);
