@@ -14,7 +14,8 @@ use std::{
 use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, StateDigest};
 use ferrymq_catalogue::{Catalogue, Command, ShardSource};
-use ferrymq_queue::only_published;
+use ferrymq_core::QueueAttributes;
+use ferrymq_queue::{QueueId, only_published};
 use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
@@ -259,8 +260,23 @@ impl Backups {
             Err(error) if error.is_lost() && !self.catalogue.has_queue_rules() => BTreeMap::new(),
             ends => ends?,
         };
-        let kept = |entry| only_published(entry, |shard, index| ends.get(&shard).is_none_or(|end| index <= *end));
+        let kept = |entry| {
+            only_published(
+                entry,
+                |shard, index| ends.get(&shard).is_none_or(|end| index <= *end),
+                |queue| self.restored_attributes(queue),
+            )
+        };
         self.restore_log(replica, &Replay::open(archive, source).await?, kept, progress).await
+    }
+
+    /// Returns the attributes of a queue; none where the catalogue is known to lack it.
+    fn restored_attributes(&self, queue: QueueId) -> Option<QueueAttributes> {
+        let found = self.catalogue.read(|catalogue| {
+            catalogue.queue_by_id(queue)?;
+            Some(catalogue.configuration(queue).map(|it| it.attributes.clone()).unwrap_or_default())
+        });
+        found.unwrap_or_else(|_| Some(QueueAttributes::default()))
     }
 
     /// Takes the entries of a log that the replica lacks, with what is `kept` of each command.

@@ -3,10 +3,11 @@
 use std::mem;
 
 use bytes::{Bytes, BytesMut};
+use ferrymq_core::QueueAttributes;
 use ferrymq_wire::Reader;
 
 use crate::{
-    CommandWriter, Request, Step,
+    CommandWriter, QueueId, Request, Step,
     command::{Command, decode_request, encode_enqueue, encode_put},
     encode_request,
     opened::Commands,
@@ -18,8 +19,14 @@ use crate::{
 ///
 /// `is_restored` says whether the restore takes the log of a shard up to an entry, and true of a shard that it does not know. A
 /// transaction with a step beyond that is aborted, in all of its shards alike.
+///
+/// `attributes_of` returns the attributes of a queue in the restored catalogue, and none where that lacks the queue.
 #[must_use]
-pub fn only_published(entry: Bytes, is_restored: impl Fn(u32, u64) -> bool) -> Bytes {
+pub fn only_published(
+    entry: Bytes,
+    is_restored: impl Fn(u32, u64) -> bool,
+    attributes_of: impl Fn(QueueId) -> Option<QueueAttributes>,
+) -> Bytes {
     let mut out = BytesMut::with_capacity(entry.len());
     let mut from = Reader::new(entry.clone());
     while let Ok(request) = decode_request(&mut from) {
@@ -33,7 +40,7 @@ pub fn only_published(entry: Bytes, is_restored: impl Fn(u32, u64) -> bool) -> B
                 Command::Enqueue { queue, message } => encode_enqueue(queue, &message, &mut kept.out),
                 Command::Put(publish) => encode_put(&publish, &mut kept.out),
                 Command::Operation { operation, publishes } => {
-                    if let Some(operation) = kept_of(*operation, &is_restored) {
+                    if let Some(operation) = kept_of(*operation, &is_restored, &attributes_of) {
                         kept.operation(&operation, &publishes);
                     }
                 }
@@ -58,7 +65,11 @@ pub fn only_published(entry: Bytes, is_restored: impl Fn(u32, u64) -> bool) -> B
     out.freeze()
 }
 
-fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Option<Operation> {
+fn kept_of(
+    operation: Operation,
+    is_restored: &impl Fn(u32, u64) -> bool,
+    attributes_of: &impl Fn(QueueId) -> Option<QueueAttributes>,
+) -> Option<Operation> {
     let has = |step: &Step| is_restored(step.address.shard, step.entry);
     match operation {
         Operation::Commit { id, .. } => Some(Operation::Commit { id, settlements: Vec::new() }),
@@ -72,9 +83,12 @@ fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Opt
         | Operation::Abort(_)
         | Operation::Forward { .. }
         | Operation::Rewind { .. } => Some(operation),
-        // The rules may be newer than the catalogue that is restored, which sends its own.
-        Operation::Configure { .. }
-        | Operation::Fail { .. }
+        // Other attributes may be newer than the restored catalogue, which could not take back the times of expiry that they set.
+        Operation::Configure { queue, ref config, .. } => {
+            let is_kept = attributes_of(queue).is_some_and(|attributes| attributes == config.attributes);
+            is_kept.then_some(operation)
+        }
+        Operation::Fail { .. }
         | Operation::Remove { .. }
         | Operation::Held { .. }
         | Operation::SkipSequences
@@ -89,7 +103,6 @@ fn kept_of(operation: Operation, is_restored: &impl Fn(u32, u64) -> bool) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::QueueId;
 
     #[test]
     fn what_is_published_is_left_of_an_entry_in_requests_of_the_same_numbers() {
@@ -111,6 +124,6 @@ mod tests {
             }
             out.freeze()
         };
-        assert_eq!(only_published(entry(true), |_, _| true), entry(false));
+        assert_eq!(only_published(entry(true), |_, _| true, |_| Some(QueueAttributes::default())), entry(false));
     }
 }

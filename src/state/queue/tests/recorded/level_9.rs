@@ -133,6 +133,6 @@ fn story() -> Vec<Entry> {
     });
     story.write(&|commands| (6..11).for_each(|number| commands.put(&[work.into()], &message("work", number))));
     let tail = story.log.entries.last_mut().unwrap();
-    tail.bytes = only_published(tail.bytes.clone(), |_, _| true);
+    tail.bytes = only_published(tail.bytes.clone(), |_, _| true, |_| Some(QueueAttributes::default()));
     story.log.entries
 }

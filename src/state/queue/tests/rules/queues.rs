@@ -257,3 +257,17 @@ fn a_purge_makes_no_dead_letters_and_goes_on_where_rules_come_meanwhile() {
     shard.write(|commands| commands.accept(A, &[1, 2]));
     assert_eq!(shard.machine.outbound(), 0);
 }
+
+#[test]
+fn the_tail_of_a_backup_configures_a_queue_only_as_the_restored_catalogue_has_it() {
+    let mut shard = Shard::with(A, |it| it.message_ttl = Some(10));
+    shard.configure(A, |it| it.max_priority = Some(5));
+    shard.put(A, &[with_priority(None)]);
+    shard.configure(A, |it| it.message_ttl = Some(1));
+    shard.put(A, &[with_priority(Some(5))]);
+    let attributes = QueueAttributes { max_priority: Some(5), ..QueueAttributes::default() };
+    let mut restored = shard.restored_with(1, 0, &[shard.log.len()], Some(&attributes));
+    restored.time += 100;
+    assert!(restored.enforce().expired.is_empty());
+    assert_eq!(restored.get(2), [2, 1]);
+}
