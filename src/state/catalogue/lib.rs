@@ -13,6 +13,7 @@
 //! | `queues.rs` | queues as clients declare them |
 //! | `equivalence.rs` | whether the arguments of a declaration agree with what exists |
 //! | `attributes.rs` | the effective attributes of queues, and their revisions |
+//! | `cycles.rs` | the queues that a dead letter must not go to |
 //! | `topic_attributes.rs` | the attributes that a topic gives its queues |
 //! | `policy.rs` | one [`Policy`], and its keys |
 //! | `policies.rs` | which policy applies; putting and deleting them |
@@ -52,6 +53,7 @@ mod bindings;
 mod changes;
 mod command;
 mod comparisons;
+mod cycles;
 mod declared;
 mod equivalence;
 mod exchanges;

@@ -2,9 +2,9 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use ferrymq_catalogue::{Catalogue, Destinations};
+use ferrymq_catalogue::Destinations;
 use ferrymq_core::{Message, Refusal};
-use ferrymq_queue::{Batch, Due, QueueConfig, QueueId, Routes, Target, is_cycle};
+use ferrymq_queue::{Batch, Due, QueueConfig, QueueId, Routes, Target};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, sleep_until},
@@ -124,11 +124,8 @@ impl Forwarder {
             Err(_) => return None,
         };
         if let Some(config) = died_in {
-            let closes_cycle = |catalogue: &Catalogue, queue: QueueId| {
-                catalogue.queue_by_id(queue).is_some_and(|(_, name, _)| is_cycle(message, name))
-            };
             let is_foreign = catalogue.read(|catalogue| {
-                queues.retain(|(queue, _)| !closes_cycle(catalogue, *queue));
+                catalogue.end_cycles(config.virtual_host.as_str(), message, &mut queues);
                 // The name may have gone to another virtual host, also during the walk.
                 catalogue.predates_host(origin, config.virtual_host.as_str())
             });

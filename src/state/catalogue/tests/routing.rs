@@ -1,7 +1,10 @@
 use std::sync::atomic::AtomicU32;
 
 use ExchangeKind::{Direct, Fanout, Topic};
-use ferrymq_core::{Annotations, Death, DeathReason, ExchangeName, Message, Properties, QueueName, RoutingKey};
+use ferrymq_core::{
+    Annotations, Death, DeathReason, ExchangeName, Message, Properties, QueueName, RoutingKey, VirtualHostName,
+};
+use ferrymq_queue::{QueueConfig, dead_letter};
 
 use super::*;
 
@@ -240,4 +243,48 @@ fn many_header_bindings_are_costly_and_take_memory() {
     let has_room =
         |number| machine.catalogue.has_room_for("/", Declared::added_by(&numbered(number)).unwrap(), 1 << 20);
     assert_eq!([999, 1000].map(has_room), [true, false]);
+}
+
+/// Returns how often a message and its copies die, up to 1000. It begins in queue 0. All queues dead-letter to the exchange, each
+/// with the name of the next as its key, or all with the key of the message.
+fn deaths_among(queues: usize, exchange: &str, is_chained: bool, reason: DeathReason) -> usize {
+    let machine = &formed(
+        (0..queues)
+            .flat_map(|number| {
+                let (name, mut attributes) = (number.to_string(), set!(dead_letter_exchange: exchange.into()));
+                attributes.dead_letter_routing_key =
+                    is_chained.then(|| ((number + 1) % queues).to_string().as_str().into());
+                [queue_with(&name, attributes), bind(exchange, &name, if is_chained { name.as_str() } else { "k" }, "")]
+            })
+            .chain([queue("witness")]),
+    );
+    let catalogue = &machine.catalogue;
+    let target = |name: &str| catalogue.target(id(machine, name)).unwrap();
+    let (mut waiting, mut deaths) = (vec![("0", message("", "k", ""))], 0);
+    while deaths < 1000
+        && let Some((name, message)) = waiting.pop()
+    {
+        deaths += 1;
+        let (name, attributes) = (QueueName::new(name).unwrap(), effective(machine, name));
+        let config = QueueConfig { revision: 1, virtual_host: VirtualHostName::root(), name, attributes };
+        let letter = dead_letter(message, &config, reason, 0).unwrap();
+        let found = names(catalogue, Routing::Walk(catalogue.route_dead_letter("/", &letter, 0, reader)));
+        let mut targets: Vec<_> = found.split_whitespace().chain(["witness"]).map(target).collect();
+        catalogue.end_cycles("/", &letter, &mut targets);
+        assert_eq!(targets.pop(), Some(target("witness")), "a queue outside of the cycle gets every dead letter");
+        waiting.extend(targets.iter().map(|(queue, _)| (catalogue.queue_by_id(*queue).unwrap().1, letter.clone())));
+    }
+    deaths
+}
+
+#[test]
+fn a_message_dies_once_in_each_of_the_queues_that_dead_letter_to_all_of_them() {
+    assert_eq!(deaths_among(12, "amq.fanout", true, DeathReason::Expired), 12);
+    assert_eq!(deaths_among(12, "amq.topic", false, DeathReason::MaxLength), 12);
+}
+
+#[test]
+fn a_chain_through_one_exchange_reaches_its_end_and_rejections_go_round() {
+    assert_eq!(deaths_among(28, "amq.topic", true, DeathReason::Expired), 28);
+    assert_eq!(deaths_among(3, "amq.fanout", false, DeathReason::Rejected), 1000);
 }
