@@ -11,9 +11,11 @@
 //! |---|---|
 //! | `letter.rs` | a message on its way, and a schedule of them |
 //! | `flow.rs` | flows, and the guards that take each of their messages once |
+//! | `epochs.rs` | the earlier exchanges and keys that letters were routed with |
 //! | `batch.rs` | what the leader reads, routes and sends |
 
 pub(crate) mod batch;
+pub(crate) mod epochs;
 pub(crate) mod flow;
 pub(crate) mod letter;
 
@@ -22,13 +24,16 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 use ferrymq_pages::{At, PageStore, Table};
 use ferrymq_wire::{Fields, Malformed, Write};
 
-use self::letter::{Letter, Schedule};
+use self::{
+    epochs::Epochs,
+    letter::{Letter, Schedule},
+};
 use crate::{
     Flow, QueueConfig, QueueId,
     entries::Entries,
     rules::Amount,
     saved::Pieces,
-    values::{ensure, read_value, restore_rows, save_rows, write_value},
+    values::{ensure, read_extended, read_value, restore_rows, save_rows, write_value},
 };
 
 /// No shard counts so far; a saved state that claims less leaves room to count on.
@@ -41,7 +46,8 @@ const SEQUENCES_PER_MILLISECOND: u64 = 1 << 14;
 pub(crate) struct Origin {
     /// Its last configuration that had a dead-letter exchange.
     pub(crate) config: Option<Arc<QueueConfig>>,
-    /// Changes whenever letters leave its schedules, whose keys may then be used again.
+    pub(crate) epochs: Epochs,
+    /// Changes whenever letters leave its schedules, whose keys may then be used again, and with each epoch.
     pub(crate) version: u64,
     /// These are still in the queue, so they are counted, compacted and deleted with it.
     pub(crate) delayed: Schedule,
@@ -53,7 +59,12 @@ pub(crate) struct Origin {
 impl Origin {
     fn new(version: u64, pages: Option<Arc<dyn PageStore>>) -> Self {
         let (delayed, dead) = (Schedule::new(pages.clone()), Schedule::new(pages));
-        Self { config: None, version, delayed, dead, pinned: Amount::default() }
+        Self { config: None, epochs: Epochs::default(), version, delayed, dead, pinned: Amount::default() }
+    }
+
+    /// Returns the configuration that a routed letter goes out with.
+    fn config_of(&self, letter: &Letter) -> Option<Arc<QueueConfig>> {
+        self.epochs.earlier_config(letter.epoch).or(self.config.as_ref()).cloned()
     }
 
     pub(crate) fn schedule(&mut self, is_delayed: bool) -> &mut Schedule {
@@ -109,6 +120,24 @@ impl Outbound {
         origin.dead.insert(letter.time, letter);
     }
 
+    /// Takes a queue's new configuration for the letters that are not routed yet. Returns whether their route changes.
+    pub(crate) fn configure(&mut self, queue: QueueId, config: &Arc<QueueConfig>) -> bool {
+        let new = &config.attributes;
+        let Some(origin) = self.origins.get_mut(&queue).filter(|_| new.dead_letter_exchange.is_some()) else {
+            return false;
+        };
+        let Some(before) = origin.config.replace(config.clone()) else { return false };
+        let has_changed = before.attributes.dead_letter_exchange != new.dead_letter_exchange
+            || before.attributes.dead_letter_routing_key != new.dead_letter_routing_key;
+        if has_changed {
+            origin.epochs.advance(before);
+            // Routes that are on their way name the targets of the old exchange and key.
+            self.sequence += 1;
+            origin.version = self.sequence;
+        }
+        has_changed
+    }
+
     /// Follows the shard's time back: dead letters that were due stay so, and the others wait for as long as they had left.
     pub(crate) fn rewind(&mut self, from: u64, to: u64) {
         for origin in self.origins.values_mut().filter(|origin| origin.dead.last_due().is_some_and(|due| due > to)) {
@@ -135,6 +164,7 @@ impl Outbound {
         entries.hold(letter.place.entry, 1);
         self.pinned.hold(letter.place.entry, 1);
         let origin = self.origin(letter.origin);
+        origin.epochs.hold(letter.epoch);
         origin.pinned = origin.pinned.plus(Amount::one(letter.bytes.into()));
         origin
     }
@@ -143,6 +173,7 @@ impl Outbound {
         entries.release(letter.place.entry, 1, freed);
         self.pinned.let_go(letter.place.entry, 1);
         let origin = self.origin(letter.origin);
+        origin.epochs.release(letter.epoch);
         origin.pinned = origin.pinned.minus(Amount::one(letter.bytes.into()));
         self.forget_if_idle(letter.origin);
     }
@@ -170,7 +201,12 @@ impl Outbound {
         out.fields().write_u64(self.sequence);
         out.fields().write_u64(self.origins.len() as u64);
         for (queue, origin) in &self.origins {
-            write_value(&(queue, origin.version, origin.config.as_deref()), out.fields());
+            let head = (queue, origin.version, origin.config.as_deref());
+            if origin.epochs.has_advanced() {
+                write_value(&(head, &origin.epochs), out.fields());
+            } else {
+                write_value(&head, out.fields());
+            }
             save_rows(&origin.delayed.rows, out)?;
             save_rows(&origin.dead.rows, out)?;
         }
@@ -186,8 +222,10 @@ impl Outbound {
         self.sequence = from.u64("sequence")?;
         ensure(self.sequence <= MAX_SEQUENCE, "sequence", self.sequence)?;
         for _ in 0..from.u64("origins")? {
-            let (queue, version, config): (QueueId, u64, Option<QueueConfig>) = read_value(from, "origin")?;
-            let mut origin = Origin { config: config.map(Arc::new), ..Origin::new(version, self.pages.clone()) };
+            let ((queue, version, config), epochs): ((QueueId, u64, Option<QueueConfig>), Epochs) =
+                read_extended(from, "origin")?;
+            let mut origin =
+                Origin { config: config.map(Arc::new), epochs, ..Origin::new(version, self.pages.clone()) };
             restore_rows(from, "delayed message", &mut origin.delayed.rows, |letter| letter.origin == queue)?;
             ensure(self.origins.insert(queue, origin).is_none(), "second origin", queue.get())?;
             self.origin(queue).dead.rows = self.restore_pinned(from, entries, |letter| letter.origin == queue)?;

@@ -20,6 +20,18 @@ pub(crate) fn read_value<T: DeserializeOwned>(from: &mut impl Fields, field: &'s
     postcard::from_bytes(&bytes).map_err(|_| Malformed::Unknown { field, value: bytes.len() as u64 })
 }
 
+/// Reads a value that was written alone, or as a pair with an extension. A missing extension is the default.
+pub(crate) fn read_extended<T: DeserializeOwned, X: DeserializeOwned + Default>(
+    from: &mut impl Fields,
+    field: &'static str,
+) -> Result<(T, X), Malformed> {
+    let bytes = from.bytes_within(field, u32::MAX)?;
+    let malformed = |_: postcard::Error| Malformed::Unknown { field, value: bytes.len() as u64 };
+    let (value, rest) = postcard::take_from_bytes::<T>(&bytes).map_err(malformed)?;
+    let extension = if rest.is_empty() { X::default() } else { postcard::from_bytes(rest).map_err(malformed)? };
+    Ok((value, extension))
+}
+
 pub(crate) fn save_list<E>(list: impl ExactSizeIterator<Item: Serialize>, out: &mut Pieces<'_, E>) -> Result<(), E> {
     out.fields().write_u64(list.len() as u64);
     for value in list {

@@ -67,7 +67,7 @@ impl<K> Batch<K> {
         let mut batch = Self { kind, items: Vec::new(), unread: BTreeMap::new(), read: 0, read_bytes: 0 };
         let mut bytes = 0;
         for letter in letters.take(BATCH_MESSAGES) {
-            let config = outbound.origins.get(&letter.origin).and_then(|origin| origin.config.clone());
+            let config = outbound.origins.get(&letter.origin).and_then(|origin| origin.config_of(&letter));
             batch.unread.entry(letter.place.entry).or_default().push(batch.items.len());
             batch.items.push(Item { letter, config, stored: None });
             bytes += letter.bytes as usize;

@@ -12,6 +12,8 @@ const TIE_BITS: u32 = 20;
 const LATEST: u64 = 1 << 43;
 /// Rows that may be outside the pages, where they are never packed.
 const LAST_ROWS: usize = 256;
+/// A packed letter has its kind and its epoch in one number. The kind is below this.
+const KINDS: u64 = 32;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Letter {
@@ -29,12 +31,14 @@ pub(crate) struct Letter {
     pub(crate) bytes: u32,
     /// Other queues got copies of their own, so another attempt goes to this one alone.
     pub(crate) only: Option<Target>,
+    /// The epoch of its origin in which its target was found; 0 until then.
+    pub(crate) epoch: u32,
 }
 
 impl Letter {
     pub(crate) fn new(origin: QueueId, number: u64, place: Location, bytes: u64) -> Self {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Self { key: 0, origin, number, place, reason: Reason::Done, time: 0, bytes, only: None }
+        Self { key: 0, origin, number, place, reason: Reason::Done, time: 0, bytes, only: None, epoch: 0 }
     }
 
     pub(crate) fn due(&self) -> u64 {
@@ -58,7 +62,8 @@ impl Row for Letter {
         for (field, before) in self.wide_fields().into_iter().zip(before.map_or([0; 6], Self::wide_fields)) {
             put_signed(out, field.wrapping_sub(before).cast_signed());
         }
-        put_number(out, self.reason as u64 * 2 + u64::from(self.only.is_some_and(|only| only.is_delayed)));
+        let kind = self.reason as u64 * 2 + u64::from(self.only.is_some_and(|only| only.is_delayed));
+        put_number(out, u64::from(self.epoch) * KINDS + kind);
         put_number(out, self.place.ordinal.into());
         put_number(out, self.bytes.into());
     }
@@ -69,7 +74,7 @@ impl Row for Letter {
             *field = field.wrapping_add_signed(from.signed()?);
         }
         let [key, origin, number, entry, time, only] = fields;
-        let kind = from.number()?;
+        let (epoch, kind) = from.number().map(|both| (both / KINDS, both % KINDS))?;
         Some(Self {
             key,
             origin: QueueId::new(origin)?,
@@ -79,6 +84,7 @@ impl Row for Letter {
             time,
             bytes: from.number()?.try_into().ok()?,
             only: QueueId::new(only).map(|queue| Target { queue, is_delayed: kind % 2 == 1 }),
+            epoch: epoch.try_into().ok()?,
         })
     }
 }

@@ -33,7 +33,8 @@ impl ShardMachine {
         let (_, is_delayed) = origin.next_due()?;
         let schedule = if is_delayed { &origin.delayed } else { &origin.dead };
         let now = if is_delayed { now } else { self.now(now) };
-        let letters = schedule.rows.iter().take_while(|letter| letter.due() <= now);
+        let letters =
+            schedule.rows.iter().take_while(|letter| letter.due() <= now).map(|letter| origin.epochs.stamp(letter));
         Batch::new(Due { origin: queue, version: origin.version, is_delayed }, letters, &self.outbound)
     }
 
@@ -102,9 +103,10 @@ impl ShardMachine {
                 continue;
             };
             effects.dropped += u64::from(targets.is_empty());
+            let routed = self.outbound.origin(queue).epochs.stamp(letter);
             for &target in &targets {
                 let only = if targets.len() > 1 { Some(target) } else { letter.only };
-                self.outbound.send(Flow { target, source }, Letter { only, ..letter }, &mut self.entries);
+                self.outbound.send(Flow { target, source }, Letter { only, ..routed }, &mut self.entries);
             }
             if is_delayed {
                 self.settle(queue, effects, |settling, stored| {

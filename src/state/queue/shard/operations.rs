@@ -133,11 +133,7 @@ impl ShardMachine {
             return;
         }
         stored.configure(config.clone(), pages, now);
-        if config.attributes.dead_letter_exchange.is_some()
-            && let Some(origin) = self.outbound.origins.get_mut(&queue)
-        {
-            origin.config = Some(config);
-        }
+        effects.has_outbound |= self.outbound.configure(queue, &config);
         effects.happened.push(Effect::Configured { queue });
     }
 }

@@ -30,6 +30,70 @@ fn forward(source: &mut Shard, target: &mut Shard, queue: QueueId) {
     source.write(|commands| commands.complete(receipt));
 }
 
+fn readdress(source: &mut Shard, exchange: &str, key: Option<&str>) {
+    source.configure(A, |it| {
+        at_least_once(it);
+        (it.dead_letter_exchange, it.dead_letter_routing_key) = (Some(exchange.into()), key.map(Into::into));
+    });
+}
+
+fn addresses(target: &Shard, queue: QueueId) -> Vec<String> {
+    let messages = target.messages(queue);
+    messages.iter().map(|(_, it)| format!("{} {}", it.exchange.as_str(), it.routing_key.as_str())).collect()
+}
+
+#[test]
+fn dead_letters_go_out_with_the_exchange_and_key_that_routed_them() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    route(&mut source, &[B.into()]);
+    // Epochs whose letters have arrived take no room.
+    for number in 3..80 {
+        readdress(&mut source, "dlx", Some(&number.to_string()));
+        source.put(A, &[message("c")]);
+        source.write(|commands| commands.discard(A, &[number]));
+        if number == 3 {
+            route(&mut source, &[B.into()]);
+        } else {
+            route(&mut source, &[C.into()]);
+            forward(&mut source, &mut target, C);
+        }
+    }
+    source.machine = ShardMachine::restore(&mut Reader::new(saved(&source.machine)), None).unwrap();
+    forward(&mut source, &mut target, B);
+    assert_eq!(addresses(&target, B), ["dlx q", "dlx q", "dlx 3"]);
+}
+
+#[test]
+fn routes_from_before_a_change_of_the_exchange_have_no_effect() {
+    let (mut source, mut target) = (with_dead_letters(), Shard::new());
+    let stale = source.routes(A, 0, &[B.into()]).unwrap();
+    readdress(&mut source, "new", None);
+    source.write(|commands| commands.route(stale));
+    assert_eq!(source.machine.flows().count(), 0);
+    let incarnation = Incarnation { cluster: ClusterTag::of("c"), shard: 0 };
+    let mut router = source.read(source.machine.due(A, source.time).unwrap()).into_router(incarnation);
+    assert_eq!(router.next_message().unwrap().0.exchange.as_str(), "new");
+    route(&mut source, &[C.into()]);
+    forward(&mut source, &mut target, C);
+    assert_eq!(addresses(&target, C), ["new q", "new q"]);
+}
+
+#[test]
+fn a_refused_dead_letter_keeps_its_exchange_and_key_only_where_it_keeps_its_target() {
+    let both = [B, C].map(Target::from);
+    for (targets, address) in [(&both[..], "dlx q"), (&both[..1], "new key")] {
+        let (mut source, mut target) = (with_dead_letters(), Shard::with(B, room_for_one));
+        route(&mut source, targets);
+        targets.iter().for_each(|to| forward(&mut source, &mut target, to.queue));
+        target.write(|commands| commands.accept(B, &[1]));
+        readdress(&mut source, "new", Some("key"));
+        source.time += 30_000;
+        route(&mut source, &[B.into()]);
+        forward(&mut source, &mut target, B);
+        assert_eq!(addresses(&target, B), [address]);
+    }
+}
+
 #[test]
 fn dead_letters_outlive_their_queue_and_one_target_does_not_wait_for_another() {
     let (mut source, mut target) = (with_dead_letters(), Shard::new());
