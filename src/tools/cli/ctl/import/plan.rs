@@ -134,8 +134,9 @@ pub(super) fn plan(definitions: &Definitions, only: &[String]) -> Plan {
     let made: BTreeSet<_> = all.clone().filter_map(|(vertex, is_made)| is_made.then_some(vertex)).collect();
     let broken =
         topology::upstream(definitions, all.filter_map(|(vertex, is_made)| (!is_made).then_some(vertex)).collect());
+    let default_type = definitions.default_queue_type.as_deref();
     for queue in definitions.queues.iter().filter(|queue| is_wanted(Vertex::Queue(&queue.name))) {
-        plan_queue(queue, only, &broken, &mut plan);
+        plan_queue(queue, default_type, only, &broken, &mut plan);
     }
     // Those that expire into others come last, so that their dead letters do not get between the messages of these.
     plan.queues.sort_by_cached_key(|queue| {
@@ -189,11 +190,17 @@ fn why_not(queue: &Queue) -> Option<String> {
     Some(if queue.messages == Some(0) { why } else { format!("{why}; {} stay in RabbitMQ", messages_of(queue)) })
 }
 
-fn plan_queue(queue: &Queue, only: &[String], broken: &BTreeSet<Vertex<'_>>, plan: &mut Plan) {
+fn plan_queue(
+    queue: &Queue,
+    default_type: Option<&str>,
+    only: &[String],
+    broken: &BTreeSet<Vertex<'_>>,
+    plan: &mut Plan,
+) {
     if let Some(why) = why_not(queue) {
         return plan.leave("queue", &queue.name, why);
     }
-    let arguments = plan_arguments(queue, plan);
+    let arguments = plan_arguments(queue, default_type, plan);
     let is_named = only.contains(&queue.name);
     let has_messages = (only.is_empty() || is_named) && plan_messages(queue, is_named, plan);
     plan.queues.push(NewQueue {
@@ -216,7 +223,7 @@ fn plan_queue(queue: &Queue, only: &[String], broken: &BTreeSet<Vertex<'_>>, pla
     });
 }
 
-fn plan_arguments(queue: &Queue, plan: &mut Plan) -> Map<String, Value> {
+fn plan_arguments(queue: &Queue, default_type: Option<&str>, plan: &mut Plan) -> Map<String, Value> {
     let mut arguments = Map::new();
     for (argument, value) in &queue.arguments {
         let is_taken = match (queue.kind.as_str(), argument.as_str()) {
@@ -231,8 +238,8 @@ fn plan_arguments(queue: &Queue, plan: &mut Plan) -> Map<String, Value> {
             plan.leave("argument", &queue.name, why);
         }
     }
-    // It may have its type from the default of its virtual host.
-    if queue.kind != "classic" {
+    // It may have its type from the default of its virtual host, or be older than that default.
+    if queue.kind != "classic" || default_type == Some("quorum") {
         arguments.insert("x-queue-type".to_owned(), queue.kind.as_str().into());
     }
     arguments

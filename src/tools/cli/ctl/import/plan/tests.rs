@@ -32,6 +32,14 @@ fn a_queue_is_made_with_what_is_there_and_what_is_not_is_said() {
 }
 
 #[test]
+fn an_untyped_classic_queue_stays_classic_where_its_virtual_host_defaults_to_quorum() {
+    let mut all = definitions("[]", r#"[{"name":"q","type":"classic","durable":true,"auto_delete":false}]"#, "[]");
+    assert!(plan(&all, &[]).queues[0].arguments.is_empty());
+    all.default_queue_type = Some("quorum".to_owned());
+    assert_eq!(plan(&all, &[]).queues[0].arguments["x-queue-type"], "classic");
+}
+
+#[test]
 fn queues_that_belong_to_a_program_or_are_of_another_kind_stay_and_so_do_their_messages() {
     for (more, told) in [
         (r#","exclusive":true"#, "exclusive"),
