@@ -299,6 +299,35 @@ async fn on_a_full_disk_dead_letters_go_only_to_consumers_and_those_for_a_delete
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_a_full_disk_a_kept_dead_letter_without_a_route_does_not_hold_up_those_behind_it() {
+    in_time(async {
+        let disk = SimulatedDisk::new(1);
+        let cluster = alone_on(&disk, SEGMENT_BYTES).await;
+        let mut client = cluster.client(0).await;
+        let mut work = queue("work");
+        work.attributes.dead_letter_exchange = Some(String::new());
+        work.attributes.dead_letter_strategy = Some(DeadLetterStrategy::AtLeastOnce);
+        client.session.declare_queue(work).await.unwrap();
+        client.declare("present").await;
+        declare_later(&client, &["work"]).await;
+        for key in ["missing", "present"] {
+            let message = Message { exchange: ExchangeName::new("later").unwrap(), ..message(key, key) };
+            client.published += 1;
+            client.session.publish(message, None, Some(Tag { channel: 1, sequence: client.published })).await.unwrap();
+        }
+        client.all_confirmed().await;
+        disk.set_capacity(Some(disk.used() + (1 << 20)));
+        until("publishers wait", || cluster.node(0).statistics().publishers_blocked).await;
+        reject(&client, "work", 2).await;
+        client.consume("present", 0).await;
+        assert_eq!(bodies(&client.receive(1).await), ["present"]);
+        until_total(&cluster, 1, |it| it.queues.outbound).await;
+        assert_eq!(total(&cluster, |it| it.deaths.dropped), 0);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_is_not_empty_while_dead_letters_are_between_its_queues() {
     in_time(async {
         let disk = SimulatedDisk::new(1);
