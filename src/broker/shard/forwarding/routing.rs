@@ -75,17 +75,12 @@ impl Forwarder {
         self.read(&mut batch).await?;
         let mut router = batch.into_router(self.node.catalogue.read(|it| it.incarnation(self.shard)).ok()?);
         let (mut matching, spares_disks) = (Duration::ZERO, self.node.shards.spares_disks());
-        let is_deleted = self.shard_of(origin).is_none();
+        let is_kept = self.replica.group.machine().machine().kept_dead_letters(origin) > 0;
         while let Some((message, died_in)) = router.next_message() {
             let begun = Instant::now();
             let targets = self.targets_of(origin, &message, died_in).await?;
             matching += begun.elapsed();
             if targets.is_empty() {
-                let is_kept = !is_deleted && died_in.is_some_and(QueueConfig::retries);
-                // Each attempt is written and frees nothing.
-                if is_kept && spares_disks {
-                    break;
-                }
                 self.warn_of_unroutable(&message, died_in, is_kept);
             }
             #[cfg(feature = "simulation")]
@@ -96,11 +91,13 @@ impl Forwarder {
                 break;
             }
         }
-        router.finish().inspect(|routes| {
-            if routes.unreadable() > 0 {
-                self.warn_of_unreadable();
-            }
-        })
+        let routes = router.finish()?;
+        if routes.unreadable() > 0 {
+            self.warn_of_unreadable();
+        }
+        // An attempt that only postpones its letters takes space and frees none.
+        let is_wasted = spares_disks && is_kept && !routes.has_targets();
+        (!is_wasted).then_some(routes)
     }
 
     /// Returns where a message goes; none where that cannot be found out now.

@@ -225,6 +225,12 @@ impl Routes {
         self.letters.iter().filter(|(_, targets)| targets.is_none()).count()
     }
 
+    /// Returns whether any of the messages goes to a queue.
+    #[must_use]
+    pub fn has_targets(&self) -> bool {
+        self.letters.iter().any(|(_, targets)| targets.as_ref().is_some_and(|targets| !targets.is_empty()))
+    }
+
     pub(crate) fn copies(&self) -> usize {
         self.letters.iter().map(|(_, targets)| targets.as_ref().map_or(0, Vec::len).max(1)).sum()
     }
