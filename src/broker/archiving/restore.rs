@@ -15,7 +15,7 @@ use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, StateDigest};
 use ferrymq_catalogue::{Catalogue, Command, ShardSource};
 use ferrymq_core::QueueAttributes;
-use ferrymq_queue::{QueueId, only_published};
+use ferrymq_queue::{QueueId, end_of_restore, only_published};
 use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
@@ -127,9 +127,14 @@ impl Backups {
 
     /// Lets a shard begin that has all that the archive has; gives whether it does.
     async fn begin_restored(&self, replica: &Replica) -> bool {
+        let entries = replica.group.refilled_to();
+        let last = {
+            let state = replica.group.machine();
+            end_of_restore(state.machine(), entries).map(|entry| (state.machine().now(0), entry))
+        };
         // The other cluster may have gone further. The links to the other nodes may be just about to open.
         self.catalogue.skip_offsets(replica.group.id(), PATIENCE).await.is_ok()
-            && replica.group.refilled(BTreeSet::from([self.local.id()])).await.is_ok()
+            && replica.group.refilled_with(BTreeSet::from([self.local.id()]), last).await.is_ok()
     }
 
     /// Has others restore what nodes were to that have been away for long, where this node leads the catalogue: no client is let in

@@ -11,7 +11,7 @@
 //! | `command.rs` | what is replicated, as bytes: requests of nodes, each with commands |
 //! | `operation.rs`, `publish.rs` | the commands of level 9; [`Publish`]: one body for several queues |
 //! | `outcome.rs`, `results.rs` | [`Outcome`] of a request; [`CommandResult`]s, which are replicated |
-//! | `tail.rs` | [`only_published`]: what a restore takes from behind a backup's cut |
+//! | `tail.rs` | [`only_published`]: what a restore takes from behind a backup's cut; [`end_of_restore`]: what it adds |
 //! | `shard.rs`, `shard/effects.rs` | [`ShardMachine`]: the queues of one shard; its [`Effects`] |
 //! | `shard/storing.rs`, `shard/settling.rs` | how messages come into queues; how they leave or come back |
 //! | `shard/operations.rs` | passes the commands of level 9 on, and gathers their results |
@@ -93,7 +93,7 @@ pub use runs::{Location, SKIPPED_TO};
 pub use saved::{SavedShard, begin_anew};
 pub use shard::{Effect, Effects, EntryMetadata, ShardMachine};
 pub use stored::Queue;
-pub use tail::only_published;
+pub use tail::{end_of_restore, only_published};
 pub use transactions::{
     Decision, Obstacle, Part, Prepared, Settle, ShardAddress, Step, TransactionId, TransactionState,
 };

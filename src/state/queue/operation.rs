@@ -103,6 +103,8 @@ pub(crate) enum Operation {
         time: u64,
     },
     SkipSequences,
+    /// A restore ends here. Queues that are over their limits get an allowance.
+    Restored,
 }
 
 /// All of these need level 9.

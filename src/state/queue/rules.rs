@@ -24,7 +24,7 @@ use crate::{
     returns::Returns,
     runs::Runs,
     saved::Pieces,
-    values::{ensure, read_value, restore_list, save_list, write_value},
+    values::{ensure, read_extended, restore_list, save_list, write_value},
 };
 
 /// In a quorum queue: the priority of a message that names none, and the highest.
@@ -72,6 +72,10 @@ impl Amount {
     pub(crate) fn minus(self, other: Self) -> Self {
         Self { messages: self.messages.saturating_sub(other.messages), bytes: self.bytes.saturating_sub(other.bytes) }
     }
+
+    fn at_most(self, other: Self) -> Self {
+        Self { messages: self.messages.min(other.messages), bytes: self.bytes.min(other.bytes) }
+    }
 }
 
 /// A value for all messages that were there before a rule was.
@@ -110,6 +114,8 @@ pub(crate) struct Rules {
     /// Those of the configuration; empty without one.
     pub(crate) attributes: QueueAttributes,
     pub(crate) summary: Summary,
+    /// What a restored queue may have on top of its limits: docs/decisions/0055.
+    allowance: Amount,
     pub(crate) lanes: Lanes,
     spans: Spans,
     /// The delays of messages that came before the delay was raised. Numbers and delays ascend, and all delays are below the
@@ -126,6 +132,7 @@ impl Rules {
             config: None,
             attributes: QueueAttributes::default(),
             summary: Summary::default(),
+            allowance: Amount::default(),
             lanes: Lanes::new(pages.clone()),
             spans: Spans::new(pages.clone()),
             shorter_delays: Vec::new(),
@@ -251,9 +258,28 @@ impl Rules {
         max_length.or(max_length_bytes).map(|_| overflow.unwrap_or(Overflow::DropHead))
     }
 
+    /// Returns how far an amount exceeds the configured limits.
+    fn surplus(&self, amount: Amount) -> Amount {
+        let QueueAttributes { max_length, max_length_bytes, .. } = self.attributes;
+        amount.minus(Amount { messages: max_length.unwrap_or(u64::MAX), bytes: max_length_bytes.unwrap_or(u64::MAX) })
+    }
+
     pub(crate) fn is_over_limit(&self, ready: Amount) -> bool {
-        self.attributes.max_length.is_some_and(|most| ready.messages > most)
-            || self.attributes.max_length_bytes.is_some_and(|most| ready.bytes > most)
+        self.surplus(ready.minus(self.allowance)) != Amount::default()
+    }
+
+    /// Lets a queue of this length keep its surplus. It gets as much room again for new messages, but no more than an empty one has.
+    pub(crate) fn grant_allowance(&mut self, length: u64) {
+        let total = self.total(length);
+        if self.is_over_limit(total) {
+            let surplus = self.surplus(total);
+            self.allowance = surplus.plus(surplus).at_most(total);
+        }
+    }
+
+    /// Lowers the allowance to what is left in a queue of this length. That never puts the queue over its limit.
+    pub(crate) fn shrink_allowance(&mut self, length: u64) {
+        self.allowance = self.allowance.at_most(self.total(length));
     }
 
     /// Whether a queue of this length refuses so much more.
@@ -284,7 +310,12 @@ impl Rules {
     }
 
     pub(crate) fn save<E>(&self, out: &mut Pieces<'_, E>) -> Result<(), E> {
-        write_value(&(self.config.as_deref(), &self.summary), out.fields());
+        let head = (self.config.as_deref(), &self.summary);
+        if self.allowance == Amount::default() {
+            write_value(&head, out.fields());
+        } else {
+            write_value(&(head, self.allowance), out.fields());
+        }
         self.lanes.save(out)?;
         self.spans.save(out)?;
         self.failures.save(out)?;
@@ -300,11 +331,12 @@ impl Rules {
         runs: &Runs,
         pages: Option<Arc<dyn PageStore>>,
     ) -> Result<Self, Malformed> {
-        let (config, summary): (Option<QueueConfig>, Summary) = read_value(from, "rules")?;
+        let ((config, summary), allowance): ((Option<QueueConfig>, Summary), Amount) = read_extended(from, "rules")?;
         let mut rules = Self {
             attributes: config.as_ref().map(|config| config.attributes.clone()).unwrap_or_default(),
             config: config.map(Arc::new),
             summary,
+            allowance,
             lanes: Lanes::restore(from, runs, pages.clone())?,
             spans: Spans::restore(from, runs.last(), pages.clone())?,
             shorter_delays: Vec::new(),

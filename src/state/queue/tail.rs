@@ -1,4 +1,4 @@
-//! What a restore takes of the log between a backup's cut and its end: docs/decisions/0055 and 0064.
+//! What a restore takes of the log between a backup's cut and its end, and what it adds: docs/decisions/0055 and 0064.
 
 use std::mem;
 
@@ -7,12 +7,28 @@ use ferrymq_core::QueueAttributes;
 use ferrymq_wire::Reader;
 
 use crate::{
-    CommandWriter, QueueId, Request, Step,
+    CommandWriter, QueueId, Request, ShardMachine, Step,
     command::{Command, decode_request, encode_enqueue, encode_put},
     encode_request,
     opened::Commands,
     operation::Operation,
 };
+
+/// The sender of the request that ends a restore. No node has this number, and 0 sends the requests that have logs skip.
+const RESTORER: u64 = u64::MAX;
+
+/// Returns the entry that lets restored queues keep what exceeds their limits; none where no queue needs it, as below level 9.
+///
+/// `entries` is the length of the restored log. It numbers the request's run, as it grows from one restore of a shard to the next.
+#[must_use]
+pub fn end_of_restore(machine: &ShardMachine, entries: u64) -> Option<Bytes> {
+    machine.queues().any(|(_, queue)| queue.needs_allowance()).then(|| {
+        let (mut commands, mut out) = (CommandWriter::default(), BytesMut::new());
+        commands.operation(&Operation::Restored, &[]);
+        encode_request(&Request { node: RESTORER, session: entries, sequence: 1, commands: commands.take() }, &mut out);
+        out.freeze()
+    })
+}
 
 /// Returns an entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests
 /// keep their numbers, so the same ones take effect. No queue refuses its messages, as the settlements that made room are missing.
@@ -96,7 +112,8 @@ fn kept_of(
         | Operation::Complete(_)
         | Operation::Inquire(_)
         | Operation::Forget(_)
-        | Operation::Replayed => None,
+        | Operation::Replayed
+        | Operation::Restored => None,
     }
 }
 

@@ -146,11 +146,29 @@ impl<M: Machine> Group<M> {
     ///
     /// [`RefillError`].
     pub async fn refilled(&self, voters: BTreeSet<NodeId>) -> Result<(), RefillError> {
+        self.refilled_with(voters, None).await
+    }
+
+    /// As [`Group::refilled`], with a time and a command that is committed before anybody leads. It follows the members in the same
+    /// append: before them, a refill that is resumed would take it for an entry of the archive.
+    ///
+    /// # Errors
+    ///
+    /// [`RefillError`].
+    pub async fn refilled_with(
+        &self,
+        voters: BTreeSet<NodeId>,
+        command: Option<(u64, Bytes)>,
+    ) -> Result<(), RefillError> {
         let last = self.log.index().last();
         let (term, index) = last.map_or((0, 0), |id| (id.leader_id.term + 1, id.index + 1));
         let members = Membership::new_with_defaults(vec![voters.clone()], voters);
-        self.append_as_archive(last, vec![Entry { log_id: log_id(term, index), payload: Payload::Membership(members) }])
-            .await
+        let mut entries = vec![Entry { log_id: log_id(term, index), payload: Payload::Membership(members) }];
+        if let Some((time, bytes)) = command {
+            entries
+                .push(Entry { log_id: log_id(term, index + 1), payload: Payload::Normal(Command::whole(time, bytes)) });
+        }
+        self.append_as_archive(last, entries).await
     }
 
     async fn append_as_archive(&self, before: Option<LogId>, entries: Vec<Entry>) -> Result<(), RefillError> {

@@ -107,6 +107,7 @@ impl ShardMachine {
             Operation::Inquire(id) => return answer(id, self.inquire(id)),
             Operation::Forget(id) => drop(self.transactions.committed.remove(&id)),
             Operation::Replayed => applying.is_replayed = true,
+            Operation::Restored => self.queues.values_mut().for_each(Queue::grant_allowance),
             Operation::Rewind { time, .. } => self.rewind(time.max(applying.at.time).max(1), applying.effects),
         }
         None

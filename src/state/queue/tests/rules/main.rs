@@ -114,6 +114,11 @@ impl Shard {
         restored
     }
 
+    fn end_restore(&mut self) {
+        let entry = end_of_restore(&self.machine, self.log.len() as u64).unwrap();
+        self.apply(entry.repeat(2).into());
+    }
+
     fn put(&mut self, queue: impl Into<Target>, messages: &[Message]) -> Vec<CommandResult> {
         let targets = [queue.into()];
         self.write(|commands| messages.iter().for_each(|message| commands.put(&targets, message)))

@@ -206,6 +206,45 @@ fn a_refused_publish_stays_refused_and_what_is_held_takes_no_room() {
 }
 
 #[test]
+fn a_restored_queue_keeps_its_surplus_until_it_drains() {
+    for limits in [(Some(1), None), (None, Some(1))] {
+        let mut shard = Shard::with(A, |it| (it.max_length, it.max_length_bytes) = limits);
+        shard.put(A, &[message("a")]);
+        assert_eq!(end_of_restore(&shard.machine, 2), None);
+        assert_eq!(shard.get(1), [1]);
+        shard.put(A, &[message("b")]);
+        shard.write(|commands| commands.accept(A, &[2]));
+        shard.put(A, &[message("c")]);
+
+        let mut shard = shard.restored(2, 0, &[5]);
+        shard.end_restore();
+        shard.put(A, &[message("d")]);
+        assert!(shard.enforce().is_empty());
+        shard.put(A, &[message("e")]);
+        assert_eq!(shard.enforce().dropped, [1]);
+        assert!(shard.enforce().is_empty(), "one drop leads to no other");
+        shard.write(|commands| commands.accept(A, &[2, 3, 4, 5]));
+        shard.put(A, &["f", "g"].map(message));
+        assert_eq!(shard.enforce().dropped, [6]);
+    }
+}
+
+#[test]
+fn what_was_held_leaves_room_in_a_restored_queue_that_refuses_publishes() {
+    let mut shard = Shard::with(A, room_for_one);
+    shard.put(A, &[message("a")]);
+    assert_eq!(shard.get(1), [1]);
+    assert!(!shard.enforce().is_empty());
+    shard.put(A, &[message("b")]);
+
+    let mut shard = shard.restored(4, 0, &[4]);
+    shard.end_restore();
+    assert!(!shard.enforce().is_empty(), "nothing is held any more");
+    shard.put(A, &["c", "d"].map(message));
+    assert_eq!(shard.bodies(A), ["a", "b", "c"]);
+}
+
+#[test]
 fn what_follows_a_refused_message_in_its_entry_is_found() {
     let mut shard = Shard::with(A, |it| (it.max_length_bytes, it.overflow) = (Some(2), Some(Overflow::RejectPublish)));
     shard.put(A, &["a", "large", "b"].map(message));
