@@ -17,7 +17,7 @@ use crate::{
     shard::Replica,
 };
 
-/// How long a leader may take to say whether this node is a member.
+/// How long a leader may take to say whether this node is a member, or what remains in its shard.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Why a node was not emptied or removed, or a shard not given up.
@@ -75,15 +75,20 @@ impl Lifecycle {
         if !self.catalogue.has_queue_rules() {
             return Ok(());
         }
-        let reports: Vec<_> = self.replicas.gather_reports().await.into_values().flat_map(|(led, _)| led).collect();
-        let messages = |shard: u32| reports.iter().filter(|it| it.shard == shard).map(|it| it.messages).max();
-        match shards.iter().find(|shard| messages(**shard) != Some(0)) {
-            Some(shard) => Err(PlacementRefusal::Unavailable(format!(
-                "shard {shard} has no queues and would be removed, but may still have dead letters or transactions on their way; \
-                 wait until it has a leader and their target queues have taken them"
-            ))),
-            None => Ok(()),
+        for &shard in shards {
+            if !self.is_known_empty(shard).await {
+                return Err(PlacementRefusal::Unavailable(format!(
+                    "shard {shard} has no queues and would be removed, but may still have dead letters or transactions on their way; \
+                     wait until it has a leader and their target queues have taken them"
+                )));
+            }
         }
+        Ok(())
+    }
+
+    async fn is_known_empty(&self, shard: u32) -> bool {
+        let call = encode(&Call::Remaining { shard });
+        matches!(self.peers.ask_leader_once(shard, &call, ANSWERS_WITHIN).await, Some(Reply::Remaining(0)))
     }
 
     /// Notes where a node is, and has shards spread by that.
@@ -178,5 +183,19 @@ impl Lifecycle {
             catalogue.records.shards.get(&shard).is_none_or(|record| record.placed_on.contains(&node))
         });
         Some(matches!(placed, Ok(false)) && replica.group.has_left(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::node::fixture::{leader, until};
+
+    #[tokio::test]
+    async fn a_leader_without_a_majority_is_not_believed_that_its_shard_is_empty() {
+        let (node, queue, term) = leader().await;
+        until(|| node.peers.leaders.of(queue.shard).is_some()).await;
+        assert!(node.lifecycle.is_known_empty(queue.shard).await);
+        node.replicas.get(queue.shard).unwrap().group.machine().pause(term);
+        assert!(!node.lifecycle.is_known_empty(queue.shard).await);
     }
 }

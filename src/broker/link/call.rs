@@ -84,6 +84,8 @@ pub(crate) enum Call {
     Usage { accounts: Vec<Account> },
     /// Answer when the present dead letters of this queue of a shard that you lead have arrived, or after a short wait. From level 9 on.
     AwaitDeadLetters { shard: u32, queue: QueueId },
+    /// How many messages would be lost with a shard that you lead, by all that is committed now? From level 9 on.
+    Remaining { shard: u32 },
 }
 
 impl Call {
@@ -193,6 +195,8 @@ pub(crate) enum Reply {
     },
     /// What the accounts use, in the order in which they were asked for.
     Usage(Vec<Usage>),
+    /// So many messages would be lost with the shard.
+    Remaining(u64),
 }
 
 /// A consumer, as it is attached.

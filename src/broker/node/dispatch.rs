@@ -278,6 +278,9 @@ impl Parts {
             Call::AwaitDeadLetters { shard, queue } => {
                 self.replicas.await_dead_letters(shard, queue).await.map_or(Reply::NotLeader, |()| Reply::Done)
             }
+            Call::Remaining { shard } => {
+                self.replicas.remaining_here(shard).await.map_or(Reply::NotLeader, Reply::Remaining)
+            }
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),
                 in_reserve: self.local.willingness.is_in_reserve(),

@@ -34,6 +34,15 @@ impl Replicas {
         reports
     }
 
+    /// Returns how many messages would be lost with a shard; none unless a majority follows this node. The count in a report may be
+    /// that of a deposed leader.
+    pub(crate) async fn remaining_here(&self, shard: u32) -> Option<u64> {
+        let replica = self.get(shard)?;
+        replica.catch_up().await?;
+        let state = replica.group.machine();
+        Some(state.machine().remaining())
+    }
+
     /// What every node that answers leads, and its version.
     pub(crate) async fn gather_reports(&self) -> BTreeMap<u64, (Vec<ShardReport>, String)> {
         let asked = self.peers.links.peers().into_iter().map(|(node, peer)| async move {
