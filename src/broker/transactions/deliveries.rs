@@ -74,3 +74,51 @@ impl Drop for Deliveries {
 fn batches(all: &[(Unsettled, Settlement)]) -> impl Iterator<Item = Vec<Unsettled>> {
     all.chunks(SETTLED_TOGETHER).map(|batch| batch.iter().map(|(held, _)| *held).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use ferrymq_catalogue::{ApplyTo, Command, Policy, PolicyKind};
+    use ferrymq_core::QueueAttributes;
+    use ferrymq_queue::Queue;
+    use ferrymq_replication::{Applied, Machine};
+
+    use super::*;
+    use crate::{
+        metadata::CatalogueMachine,
+        node::fixture::{first_request, leader},
+    };
+
+    #[tokio::test]
+    async fn a_new_dead_letter_exchange_reaches_the_shard_before_a_rejection_with_or_without_a_transaction() {
+        let attributes = QueueAttributes { dead_letter_exchange: Some("dlx".into()), ..<_>::default() };
+        let policy = Command::PutPolicy(Box::new(Policy {
+            virtual_host: "/".into(),
+            kind: PolicyKind::Regular,
+            name: "p".into(),
+            pattern: "q".into(),
+            apply_to: ApplyTo::Queues,
+            priority: 0,
+            attributes: attributes.clone(),
+            alternate_exchange: None,
+        }));
+        for (how, in_transaction) in
+            [(Settlement::Discard, false), (Settlement::Fail, false), (Settlement::Discard, true)]
+        {
+            let (node, queue, term) = leader().await;
+            let (consumers, held) = (node.shards.consumers(), Unsettled { message: 1, returns: 0 });
+            assert!(consumers.took(consumers.get_begins(queue.shard), term, queue.id, held, 1));
+            let (at, command) = (Applied { index: 1, term: 1, time: 1 }, CatalogueMachine::encode(&policy).unwrap());
+            Machine::apply(&mut *node.catalogue.replica.get().unwrap().group.machine(), at, command, &mut Vec::new());
+
+            let id = DeliveryId { shard: queue.shard, queue: queue.id, message: 1, returns: 0, reader: None };
+            if in_transaction {
+                drop(Deliveries::take(&node.shards, 1, &[(id, how)]));
+            } else {
+                node.shards.settle(1, (queue.shard, queue.id), &[id], how);
+            }
+            let shard = first_request(&node, queue.shard)(term);
+            let config = shard.queue(queue.id).and_then(Queue::config);
+            assert_eq!(config.map(|it| &it.attributes), Some(&attributes), "{how:?}, {in_transaction}");
+        }
+    }
+}
