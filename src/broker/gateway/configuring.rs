@@ -1,4 +1,4 @@
-//! A queue's attributes go into its shard ahead of the messages that they apply to.
+//! A queue's attributes go into its shard ahead of the messages and rejections that they apply to.
 
 use std::{
     collections::HashMap,
@@ -6,7 +6,7 @@ use std::{
 };
 
 use ferrymq_catalogue::{Catalogue, Configuration};
-use ferrymq_core::{QueueName, VirtualHostName};
+use ferrymq_core::{QueueName, Settlement, VirtualHostName};
 use ferrymq_queue::{QueueConfig, QueueId};
 
 use super::ShardClient;
@@ -52,6 +52,14 @@ impl ShardClient {
         // The generation is read first, so that a change during the check leads to another.
         let key = (queue, shard, self.catalogue.generation());
         self.recent_checks.get_or_check(key, || self.configure_unless_sent(queue, shard))
+    }
+
+    /// Does the same ahead of a settlement that depends on the queue's dead-letter exchange or delivery limit. A new leader applies
+    /// the settlements that have waited for it before it compares any attributes.
+    pub(crate) fn configure_before_settling(&self, (shard, queue): (u32, QueueId), settlement: Settlement) {
+        if matches!(settlement, Settlement::Discard | Settlement::Fail) {
+            self.configure_first(queue, shard);
+        }
     }
 
     fn configure_unless_sent(&self, queue: QueueId, shard: u32) -> bool {

@@ -34,6 +34,7 @@ impl Default for AllPutOff {
 impl ShardClient {
     /// Settles those of these deliveries that a session still can. In parts: no request is big, whatever a client holds.
     pub(crate) fn settle(&self, session: u64, from: (u32, QueueId), ids: &[DeliveryId], settlement: Settlement) {
+        self.configure_before_settling(from, settlement);
         for ids in ids.chunks(SETTLED_TOGETHER) {
             // A leader could hear first that a message is back, and then that it is held: nobody else would ever get it.
             self.telling.of_one(|| self.settle_together(session, from, ids, settlement));

@@ -26,6 +26,7 @@ impl Deliveries {
         let runs = settlements.chunk_by(|one, next| key(one) == key(next));
         for run in runs.flat_map(|run| run.chunks(SETTLED_TOGETHER)) {
             let Some((from, settlement)) = run.first().map(key) else { continue };
+            shards.configure_before_settling(from, settlement);
             let handed = run.iter().map(|(id, _)| Unsettled { message: id.message, returns: id.returns });
             let held =
                 shards.telling.of_one(|| shards.consumers().settling(session, from, handed, Settlement::Requeue));
