@@ -114,3 +114,18 @@ fn a_restored_catalogue_corrects_a_shard_that_is_ahead_of_it() {
         assert!(new.catalogue.configuration(queue).unwrap().revision > corrected.revision);
     }
 }
+
+#[test]
+fn the_dead_letter_exchange_of_a_topic_gets_no_key_that_was_set_for_another_one() {
+    let old = set!(dead_letter_exchange: "old".into(), dead_letter_routing_key: "key".into());
+    let by_policy = put("p", "", 0, "dead-letter-exchange=old dead-letter-routing-key=key");
+    for before in [queue_with("paid", old.clone()), by_policy] {
+        let new = set!(dead_letter_exchange: "new".into());
+        let machine = &mut formed([before, topic(new.clone())]);
+        assert_eq!(effective(machine, "paid"), new);
+        for same in [set!(dead_letter_exchange: "old".into()), set!()] {
+            accept(machine, topic(same));
+            assert_eq!(effective(machine, "paid"), old);
+        }
+    }
+}
