@@ -52,6 +52,16 @@ impl QueueRules {
         let names = all.flat_map(|it| [&it.dead_letter_exchange, &it.dead_letter_routing_key]).flatten();
         (EACH + COPIES * names.map(String::len).sum::<usize>()) as u64
     }
+
+    /// Removes the dead-letter key from arguments or policies whose exchange the topic replaces: the new one may not route it.
+    fn without_replaced_key(&self, mut other: QueueAttributes) -> QueueAttributes {
+        if let (Some(own), Some(replaced)) = (&self.of_topic.dead_letter_exchange, &other.dead_letter_exchange)
+            && own != replaced
+        {
+            other.dead_letter_routing_key = None;
+        }
+        other
+    }
 }
 
 type ByQueue = HashMap<QueueId, Option<Arc<Configuration>>>;
@@ -122,7 +132,9 @@ impl Catalogue {
     /// Returns what a queue's topic and its arguments set, without policies and defaults.
     pub fn declared_attributes(&self, queue: QueueId) -> QueueAttributes {
         let rules = self.extensions.queues.get(&queue.get());
-        rules.map(|rules| rules.of_topic.clone().or(rules.arguments.clone())).unwrap_or_default()
+        rules
+            .map(|rules| rules.of_topic.clone().or(rules.without_replaced_key(rules.arguments.clone())))
+            .unwrap_or_default()
     }
 
     /// Returns the policy or the operator policy that applies to a queue.
@@ -170,7 +182,10 @@ impl Catalogue {
 
     fn derive(&self, queue: QueueId) -> QueueAttributes {
         let of = |kind| self.policy_of_queue(queue, kind).map(|it| it.attributes.clone()).unwrap_or_default();
-        let of_policies = merge(of(PolicyKind::Operator), of(PolicyKind::Regular));
+        let mut of_policies = merge(of(PolicyKind::Operator), of(PolicyKind::Regular));
+        if let Some(rules) = self.extensions.queues.get(&queue.get()) {
+            of_policies = rules.without_replaced_key(of_policies);
+        }
         let overflow = of_policies.overflow;
         let mut all = merge(self.declared_attributes(queue), of_policies);
         if all.queue_type == Some(QueueType::Quorum) {
