@@ -2,13 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use ferrymq_broker::{ApplyTo, Formation, Policy, PolicyKind};
+use ferrymq_broker::{ApplyTo, Formation, Policy, PolicyKind, RestoreTarget};
 use ferrymq_core::{
     Annotations, Confirmation, Delivery, Event, Message, Order, Overflow, QueueAttributes, QueueDeclaration, QueueType,
     Refusal, RoutingKey, Session as _, Settlement, Tag,
 };
+use tempfile::TempDir;
 
-use crate::{Archives, Client, Cluster, SEGMENT_BYTES, bodies, in_time, message, queue};
+use crate::{
+    Archives, Client, Cluster, SEGMENT_BYTES,
+    backups::{archive_in, archiving, back_up, content, restored},
+    bodies, in_time, message, queue,
+};
 
 async fn declare(client: &Client, name: &str, set: impl FnOnce(&mut QueueAttributes)) {
     let mut declaration: QueueDeclaration = queue(name);
@@ -126,6 +131,34 @@ async fn a_full_queue_drops_its_head_or_nacks_just_what_it_refuses_also_beside_o
                 client.session.delete_queue(&queue(name).name, false, false).await.unwrap();
             }
         }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_queue_whose_consumer_held_messages_at_the_backup_loses_none_in_the_restored_cluster() {
+    in_time(async {
+        let directory = TempDir::new().unwrap();
+        let archive = archive_in(directory.path());
+        let mut cluster = archiving(1, &archive).await;
+        let (mut client, mut consumer) = (cluster.client(0).await, cluster.client(0).await);
+        declare(&client, "short", |it| it.max_length = Some(2)).await;
+        consumer.consume("short", 3).await;
+        for body in ["a", "b", "c"] {
+            publish(&mut client, [message("short", body)]).await;
+            assert_eq!(bodies(&consumer.receive(1).await), [body]);
+        }
+        publish(&mut client, ["d", "e"].map(|body| message("short", body))).await;
+        back_up(&cluster, "nightly").await;
+        drop((client, consumer));
+        cluster.stop(0).await;
+
+        let cluster = restored(3, &archive, RestoreTarget::Backup("nightly".into())).await;
+        cluster.all_healthy().await;
+        let mut client = cluster.client(0).await;
+        assert_eq!(publish(&mut client, [message("short", "f")]).await, [true]);
+        assert_eq!(client.messages("short").await, Ok(6));
+        assert_eq!(content(&cluster, "short", 6).await, ["a", "b", "c", "d", "e", "f"]);
     })
     .await;
 }
