@@ -83,6 +83,23 @@ fn a_queue_is_not_empty_while_messages_are_prepared_for_it() {
 }
 
 #[test]
+fn a_transaction_that_is_finished_after_a_restore_drops_nothing_that_was_held() {
+    for limits in [(Some(1), None), (None, Some(1))] {
+        let mut shard = Shard::with(A, |it| (it.max_length, it.max_length_bytes) = limits);
+        shard.put(A, &[message("a")]);
+        assert_eq!(shard.get(1), [1]);
+        let (id, part) = (transaction(1), Part { settlements: Vec::new(), ..part(1, A, &["b"]) });
+        shard.write(|commands| commands.prepare(id, HOME, &part));
+
+        let mut shard = shard.restored(2, 0, &[3]);
+        shard.end_restore();
+        shard.write(|commands| commands.decide(id, &[], &part.publishes));
+        assert!(shard.enforce().is_empty());
+        assert_eq!(shard.bodies(A), ["a", "b"]);
+    }
+}
+
+#[test]
 fn the_first_decision_holds() {
     let (mut shard, part) = (Shard::new(), Part::default());
     let [early, late, committed] = [1, 2, 3].map(transaction);
