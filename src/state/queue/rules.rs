@@ -268,13 +268,10 @@ impl Rules {
         self.surplus(ready.minus(self.allowance)) != Amount::default()
     }
 
-    /// Lets a queue of this length keep its surplus. It gets as much room again for new messages, but no more than an empty one has.
-    pub(crate) fn grant_allowance(&mut self, length: u64) {
-        let total = self.total(length);
-        if self.is_over_limit(total) {
-            let surplus = self.surplus(total);
-            self.allowance = surplus.plus(surplus).at_most(total);
-        }
+    /// Lets a queue with this total keep its surplus. It gets as much room again for new messages, but no more than an empty one has.
+    pub(crate) fn grant_allowance(&mut self, total: Amount) {
+        let surplus = self.surplus(total);
+        self.allowance = surplus.plus(surplus).at_most(total);
     }
 
     /// Lowers the allowance to what is left in a queue of this length. That never puts the queue over its limit.

@@ -219,17 +219,6 @@ impl Queue {
         self.rules().is_some_and(|rules| rules.refuses(self.len(), more))
     }
 
-    /// Whether it is over its limit once all of its messages are ready.
-    pub(crate) fn needs_allowance(&self) -> bool {
-        self.rules().is_some_and(|rules| rules.is_over_limit(rules.total(self.len())))
-    }
-
-    pub(crate) fn grant_allowance(&mut self) {
-        if let Some(rules) = &mut self.rules {
-            rules.grant_allowance(self.runs.len());
-        }
-    }
-
     pub(crate) fn time_of(&self, number: u64) -> Option<u64> {
         self.runs.time_of(number)
     }

@@ -22,7 +22,7 @@ const RESTORER: u64 = u64::MAX;
 /// `entries` is the length of the restored log. It numbers the request's run, as it grows from one restore of a shard to the next.
 #[must_use]
 pub fn end_of_restore(machine: &ShardMachine, entries: u64) -> Option<Bytes> {
-    machine.queues().any(|(_, queue)| queue.needs_allowance()).then(|| {
+    (!machine.over_limit_when_ready().is_empty()).then(|| {
         let (mut commands, mut out) = (CommandWriter::default(), BytesMut::new());
         commands.operation(&Operation::Restored, &[]);
         encode_request(&Request { node: RESTORER, session: entries, sequence: 1, commands: commands.take() }, &mut out);

@@ -8,7 +8,7 @@ use ferrymq_wire::Reader;
 use super::{Effect, Effects, EntryMetadata, ShardMachine};
 use crate::{
     CommandResult, Numbers, Publish, Queue, QueueConfig, QueueId, TransactionId, TransactionState, opened::Commands,
-    operation::Operation,
+    operation::Operation, rules::Amount,
 };
 
 /// A request while it is applied.
@@ -107,10 +107,36 @@ impl ShardMachine {
             Operation::Inquire(id) => return answer(id, self.inquire(id)),
             Operation::Forget(id) => drop(self.transactions.committed.remove(&id)),
             Operation::Replayed => applying.is_replayed = true,
-            Operation::Restored => self.queues.values_mut().for_each(Queue::grant_allowance),
+            Operation::Restored => self.grant_allowances(),
             Operation::Rewind { time, .. } => self.rewind(time.max(applying.at.time).max(1), applying.effects),
         }
         None
+    }
+
+    /// Returns the queues that are over their limits once all of their messages are ready, each with its total. Prepared messages
+    /// count, as leaders finish their transactions without waiting for consumers. All bytes of a part count for each of its queues.
+    pub(crate) fn over_limit_when_ready(&self) -> Vec<(QueueId, Amount)> {
+        let mut prepared: BTreeMap<QueueId, Amount> = BTreeMap::new();
+        for part in self.transactions.prepared.values() {
+            for (&queue, &messages) in &part.messages {
+                let sum = prepared.entry(queue).or_default();
+                *sum = sum.plus(Amount { messages: messages.into(), bytes: part.bytes.into() });
+            }
+        }
+        let over = self.queues().filter_map(|(id, queue)| {
+            let rules = queue.rules()?;
+            let total = rules.total(queue.len()).plus(prepared.get(&id).copied().unwrap_or_default());
+            rules.is_over_limit(total).then_some((id, total))
+        });
+        over.collect()
+    }
+
+    fn grant_allowances(&mut self) {
+        for (queue, total) in self.over_limit_when_ready() {
+            if let Some(rules) = self.queues.get_mut(&queue).and_then(Queue::rules_mut) {
+                rules.grant_allowance(total);
+            }
+        }
     }
 
     /// Times of expiry and the due times of delayed messages stay as they are, so a wrong rewind brings none of them forward.
