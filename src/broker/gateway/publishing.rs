@@ -166,3 +166,47 @@ impl ShardClient {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Weak;
+
+    use ferrymq_catalogue::Command;
+    use ferrymq_core::VirtualHostName;
+    use tokio::sync::Semaphore;
+
+    use super::*;
+    use crate::node::fixture::{catalogue_of, form_with_queue, message, node};
+
+    #[tokio::test]
+    async fn a_message_that_missed_its_queue_is_not_routed_in_a_new_virtual_host_of_the_same_name() {
+        let node = node().await;
+        let group = catalogue_of(&node).await;
+        form_with_queue(&node, None);
+        let declare = || {
+            let mut machine = group.machine();
+            machine.catalogue.apply(Command::PutVirtualHost { name: "shop".into(), settings: <_>::default() });
+            machine.catalogue.apply(Command::DeclareQueue {
+                virtual_host: "shop".into(),
+                name: "q".into(),
+                durable: true,
+                auto_delete: false,
+                exclusive: None,
+                mirrors: None,
+            });
+            QueueId::new(machine.catalogue.queue("shop", "q").unwrap().id).unwrap()
+        };
+        let (first, virtual_host) = (declare(), VirtualHostName::new("shop").unwrap());
+        let publisher = Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0) });
+        let (several, gone) = (Several::new(vec![first], publisher, None, 0, None), HashSet::from([first]));
+        for (deletion, is_routed) in [
+            (Command::DeleteQueue { virtual_host: "shop".into(), name: "q".into(), id: None }, true),
+            (Command::DeleteVirtualHost { name: "shop".into() }, false),
+        ] {
+            group.machine().catalogue.apply(deletion);
+            let new = declare();
+            let found = node.shards.destinations_now(&several, &gone, &message()).await;
+            assert_eq!(found.map(|to| to.queues[0].0), is_routed.then_some(new));
+        }
+    }
+}
