@@ -152,7 +152,7 @@ impl ShardClient {
                 routing => routing,
             }
         });
-        match routing.ok()? {
+        let found = match routing.ok()? {
             Routing::Plain(Routed::To(queues)) => {
                 Some(Destinations { queues: find_queues(queues, key).await?, delayed: Vec::new() })
             }
@@ -163,7 +163,11 @@ impl ShardClient {
                 walk.set_stored_in(went_to);
                 finish_walk(&self.catalogue, walk).await.ok()
             }
-        }
+        };
+        // The name may have gone to another virtual host, also during the walk. The publisher may have no permissions there.
+        let oldest = *gone.iter().min()?;
+        let is_foreign = self.catalogue.read(|catalogue| catalogue.predates_host(oldest, host)).ok()?;
+        found.filter(|_| !is_foreign)
     }
 }
 
