@@ -124,3 +124,17 @@ async fn a_virtual_host_has_its_own_replies_and_limit_and_its_deletion_closes_it
     })
     .await;
 }
+
+/// A broker whose copy of the catalogue is behind still routes to these queues, and they must confirm nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_queues_of_a_virtual_host_are_gone_in_their_shards_when_its_deletion_is_answered() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        cluster.node(0).put_virtual_host("shop".into(), HostSettings::default()).await.unwrap();
+        connect(cluster.node(0), "guest", "shop").await.unwrap().declare("orders").await;
+        super::until("the queue is in its shard", || cluster.node(0).statistics().queues.queues == 1).await;
+        cluster.node(0).remove_virtual_host("shop".into()).await.unwrap();
+        assert_eq!(cluster.node(0).statistics().queues.queues, 0);
+    })
+    .await;
+}
