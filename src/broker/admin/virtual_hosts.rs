@@ -1,12 +1,20 @@
 //! Lists and changes virtual hosts and their policies.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use ferrymq_catalogue::{Answer, Command, Denied, HostSettings, Policy};
 use ferrymq_core::Refusal;
+use ferrymq_queue::QueueId;
+use tokio::time::{Instant, timeout_at};
 
 use super::Admin;
 use crate::refusal::refusal_of;
+
+/// How long a deletion waits for the shards. A client of the admin API waits five seconds in all.
+const SHARDS_WITHIN: Duration = Duration::from_secs(3);
 
 /// A virtual host, as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,11 +87,31 @@ impl Admin {
             // A set may have a thousand patterns to compile.
             tokio::task::yield_now().await;
         }
-        outcome(match self.catalogue.propose_as_seen(command.clone(), &mut seen).await? {
+        let answer = match self.catalogue.propose_as_seen(command.clone(), &mut seen).await? {
             // What came first may be an earlier attempt, whose answer was lost.
             overtaken @ Answer::Denied(Denied::Overtaken) => unchanged()?.unwrap_or(overtaken),
             answer => answer,
-        })
+        };
+        if let Answer::Gone { queues } = &answer {
+            self.delete_in_shards(queues).await;
+        }
+        outcome(answer)
+    }
+
+    /// Deletes queues that the catalogue has dropped, without waiting for upkeep. A node that is behind still routes to them, and
+    /// they would confirm messages that are meant for a new virtual host of the same name.
+    async fn delete_in_shards(&self, queues: &[(u64, u32)]) {
+        let mut shards = BTreeSet::new();
+        for &(queue, shard) in queues {
+            let Some(queue) = QueueId::new(queue) else { continue };
+            self.shards.put(shard, None, |commands| commands.delete(queue));
+            shards.insert(shard);
+        }
+        let deadline = Instant::now() + SHARDS_WITHIN;
+        for shard in shards {
+            // The commands stay on their way to a shard that has no leader.
+            let _ = timeout_at(deadline, self.shards.until_taken_effect(shard)).await;
+        }
     }
 }
 
