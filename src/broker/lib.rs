@@ -18,8 +18,8 @@
 //! | room | struct | field | duty |
 //! |---|---|---|---|
 //! | `local/` | `LocalNode` | `local` | this node's settings, identity, store and tasks |
-//! | `link/` | `Peers` | `peers` | messages and calls to any node; known leaders; the agreed time |
-//! | `metadata/` | `CatalogueClient` | `catalogue` | reads the catalogue and proposes changes; levels |
+//! | `link/` | `Peers` | `peers` | messages and calls to any node; known leaders; cluster time |
+//! | `metadata/` | `CatalogueClient` | `catalogue` | reads the catalogue and proposes changes; feature levels |
 //! | `gateway/` | `ShardClient` | `shards` | requests to any shard; confirms, consumers, backpressure |
 //! | `shard/` | `Replicas` | `replicas` | the replicas on this node, and the work of a leader |
 //! | `transactions/` | `Transactions` | `transactions` | two-phase commit, and its recovery by leaders |
@@ -32,13 +32,13 @@
 //! | beside the rooms | what is in it |
 //! |---|---|
 //! | `session.rs` | a client's session |
-//! | `access.rs` | what a session's user may do |
-//! | `refusal.rs` | what the catalogue denied, in the words of the port |
-//! | `settings.rs`, `timeouts.rs` | how a node is set up; how long its requests wait |
-//! | `identity.rs` | who a node is |
-//! | `counters.rs` | what is counted as messages pass |
-//! | `data/` | its data directory: opened, looked at, and set aside where it is damaged |
-//! | `fuzz.rs` | any bytes as what other nodes say and what is kept, for `cargo xtask fuzz` |
+//! | `access.rs` | permission checks for a session's user |
+//! | `refusal.rs` | converts the catalogue's denials to refusals for clients |
+//! | `settings.rs`, `timeouts.rs` | a node's settings; timeouts of requests between nodes |
+//! | `identity.rs` | a node's identity: `node.json` |
+//! | `counters.rs` | message counters, for metrics |
+//! | `data/` | opens and verifies the data directory, and sets corrupt data aside |
+//! | `fuzz.rs` | fuzzes peer messages and stored data, for `cargo xtask fuzz` |
 //!
 //! Invariants: a lock of a shard may be held when one of the gateway is taken, never the other way round; what was told to
 //! a client as confirmed was applied by its shard; a node never forms a cluster by itself.

@@ -9,10 +9,10 @@
 //! | `routing.rs` | finds the destinations of a message |
 //! | `consuming.rs` | attaches consumers, and gets messages |
 //! | `dead_letters.rs` | lets a get see the dead letters of its own session |
-//! | `rules.rs` | applies the rules of queues that need no leader |
+//! | `rules.rs` | applies the queue rules that need no leader |
 //! | `committing.rs` | commits transactions |
 //! | `replies.rs` | direct reply-to |
-//! | `lists.rs` | bounds the lists of queues that waiting publishes and commits keep |
+//! | `lists.rs` | bounds the memory of the queue lists that blocked publishes and commits hold |
 
 mod bindings;
 mod changing;

@@ -10,20 +10,20 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `start.rs` | [`fn@start`] and [`Running`] |
-//! | `certificates.rs` | the certificates that it serves with, and their files |
+//! | `start.rs` | [`fn@start`] and [`Running`]: startup and shutdown |
+//! | `certificates.rs` | loads and reloads the broker's TLS certificates |
 //! | `links.rs` | links to other brokers over TLS |
-//! | `listeners.rs` | clients' connections |
-//! | `admission.rs` | who is let in, and what the others are told |
-//! | `wary.rs` | a client's socket, of which little is kept and read before the login |
-//! | `descriptors.rs` | how many files and sockets may be open |
-//! | `admin.rs`, `users.rs`, `virtual_hosts.rs`, `backups.rs` | the node as the admin port |
-//! | `archives.rs` | archives, opened as the configuration says |
-//! | `metrics/` | the node in figures, as the text of OpenMetrics |
-//! | `disk.rs` | how full the disk is |
-//! | `hanging.rs` | finds a disk that hangs |
-//! | `memory.rs` | how much memory messages may take |
-//! | `verify.rs` | looking at a broker's data while it does not run |
+//! | `listeners.rs` | accepts client connections |
+//! | `admission.rs` | the connection limit of all listeners, and the refusal of clients beyond it |
+//! | `wary.rs` | limits a client's socket buffers and reads until it has logged in |
+//! | `descriptors.rs` | the file descriptor limit |
+//! | `admin.rs`, `users.rs`, `virtual_hosts.rs`, `backups.rs` | implement the admin API on top of the node |
+//! | `archives.rs` | opens the configured archives |
+//! | `metrics/` | the broker's metrics, in the OpenMetrics text format |
+//! | `disk.rs` | disk usage |
+//! | `hanging.rs` | detects a hung disk |
+//! | `memory.rs` | the broker's memory usage and limit |
+//! | `verify.rs` | verifies a broker's data offline |
 
 mod admin;
 mod admission;

@@ -7,23 +7,23 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `configuration.rs` | the file that a broker starts with |
-//! | `listen.rs` | how it listens at the addresses in that |
-//! | `accepted.rs` | [`Accepted`]: what the system keeps for a connection there, and how that ends |
-//! | `status.rs` | what a node and its cluster say of themselves |
-//! | `formation.rs` | how a cluster is formed, once |
-//! | `archive.rs` | where a cluster's archive is, how it is with it, and backups |
-//! | `placement.rs` | where a node is; one that is emptied, and goes; most of them lost |
-//! | `topic.rs`, `user.rs` | a topic and a user, as they are declared, and as they are |
-//! | `attributes.rs` | the attributes of a queue, and those that are in force |
+//! | `configuration.rs` | a broker's configuration file |
+//! | `listen.rs` | binds listening sockets to the configured addresses |
+//! | `accepted.rs` | [`Accepted`]: limits the kernel buffers of an accepted socket, drains it and closes it |
+//! | `status.rs` | the status of a node and of its cluster |
+//! | `formation.rs` | cluster formation, which happens once |
+//! | `archive.rs` | the location and status of a cluster's archive; backups |
+//! | `placement.rs` | a node's zone; draining and removing a node; recovery after most nodes are lost |
+//! | `topic.rs`, `user.rs` | the declaration and the status of a topic and of a user |
+//! | `attributes.rs` | the declared and the effective attributes of a queue |
 //! | `virtual_host.rs` | virtual hosts and policies |
-//! | `seen.rs` | how a declaration says when it was sent |
-//! | `error.rs` | why a call was refused |
-//! | `port.rs` | [`AdminPort`]: what `management` serves |
-//! | `routes.rs` | where each call is served |
-//! | `client.rs`, `client/` | [`Client`]: what the operator, `dev` and `ctl` call with |
-//! | `lists.rs` | how it asks for topics and users, in parts |
-//! | `limits.rs` | what a node may cost its caller |
+//! | `seen.rs` | the catalogue index in a declaration, which keeps a late one from undoing a newer one |
+//! | `error.rs` | errors, and their reasons |
+//! | `port.rs` | [`AdminPort`]: the trait that `management` serves over HTTP |
+//! | `routes.rs` | the URL path of each call |
+//! | `client.rs`, `client/` | [`Client`]: the HTTP client of the operator, `dev` and `ctl` |
+//! | `lists.rs` | pagination of the lists of topics and users |
+//! | `limits.rs` | the client's limits on waiting time and response size |
 //!
 //! All types are the JSON of `/admin/v1/…`; fields are only ever added, and a reader passes over fields unknown to it.
 

@@ -9,22 +9,22 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `broker.rs` | [`Broker`] and [`Session`]: the port |
-//! | `event.rs` | what a session tells its client unasked: deliveries, confirms, alarms |
+//! | `broker.rs` | [`Broker`] and [`Session`]: the port, which front ends call |
+//! | `event.rs` | the events that a session sends to its client: deliveries, confirms, alarms |
 //! | `message.rs` | [`Message`]: one type for all protocols |
-//! | `annotations.rs` | [`Annotations`]: priority, time to live, further keys and deaths of a message |
-//! | `headers.rs` | [`Headers`]: what a headers exchange compares |
+//! | `annotations.rs` | [`Annotations`]: a message's priority, time to live, extra routing keys and dead-letter history |
+//! | `headers.rs` | [`Headers`]: the values that a headers exchange matches |
 //! | `attributes.rs` | [`QueueAttributes`]: the rules of a queue |
 //! | `transaction.rs` | [`Transaction`]: publishes and settlements that take effect together |
-//! | `memory.rs` | [`Memory`]: one budget for what clients have under way |
+//! | `memory.rs` | [`Memory`]: one memory budget for the data that clients have in flight |
 //! | `declaration.rs` | exchanges, queues and bindings as a client declares them |
-//! | `log.rs` | queues that are logs: what is kept of them, and where their consumers begin |
-//! | `name.rs` | names that cannot be wrong |
-//! | `identity.rs` | who a client is, and what it may do |
-//! | `places.rs` | [`Places`]: how many may be connected at a time |
-//! | `lately.rs` | [`Lately`]: how often the same complaint is logged |
-//! | `refusal.rs` | why a request was refused |
-//! | `room.rs` | when a table or a list lets go of its room |
+//! | `log.rs` | logs (streams): retention, and the start offset of a consumer |
+//! | `name.rs` | validated names |
+//! | `identity.rs` | a client's identity and permissions |
+//! | `places.rs` | [`Places`]: connection limits, and eviction of unauthenticated connections |
+//! | `lately.rs` | [`Lately`]: rate-limits repeated log messages |
+//! | `refusal.rs` | refusals: the errors that requests return |
+//! | `room.rs` | decides when a collection shrinks its capacity |
 //!
 //! Invariant: nothing here knows of a protocol, a disk or a network.
 

@@ -10,11 +10,11 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `table.rs` | [`Table`]: rows by key, found by anything that grows with the key |
-//! | `list.rs` | the list of a table's pages, in parts where it is long |
+//! | `table.rs` | [`Table`]: rows ordered by key, searchable by any value that grows with the key |
+//! | `list.rs` | the list of a table's pages, split into chunks if it is long |
 //! | `page.rs` | a page: open, packed, or on the disk |
-//! | `row.rs` | [`Row`], and the integers that rows are packed with |
-//! | `store.rs` | [`PageStore`]: where pages go that nobody looks at |
+//! | `row.rs` | [`Row`], and the varints that rows are packed with |
+//! | `store.rs` | [`PageStore`]: storage for cold pages |
 //!
 //! Invariant: how rows are kept changes nothing of what is read, as long as the store gives back what it took. One that
 //! cannot says so by [`PageStore::is_broken`], and nothing that was read since may be believed.

@@ -11,16 +11,16 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `provider.rs` | the one implementation of cryptography |
-//! | `files.rs` | [`Files`]: a directory with a certificate, read as one state |
-//! | `certificate.rs` | [`Certificate`]: what is said in one: names, times, who signed it |
-//! | `identity.rs` | [`Identity`]: a certificate, its key and the authorities, checked |
-//! | `reloaded.rs` | [`Reloaded`]: what was made of a directory, made again when it changes |
-//! | `sides.rs` | [`ClientSide`], [`ClusterSide`], [`Trust`]: settings of TLS connections |
-//! | `accept.rs` | [`accept()`]: a handshake, bounded, clear about whoever speaks no TLS |
-//! | `guarded.rs` | [`Guarded`]: what was accepted, ended where it sends records without anything in them |
-//! | `peer.rs` | both ends of a connection within a cluster show a certificate of this cluster |
-//! | `authority.rs` | [`Authority`]: makes certificates |
+//! | `provider.rs` | the crypto provider |
+//! | `files.rs` | [`Files`]: reads the files of a certificate directory as one consistent set |
+//! | `certificate.rs` | [`Certificate`]: a parsed certificate: names, validity period, issuer |
+//! | `identity.rs` | [`Identity`]: a validated certificate with its key and CAs |
+//! | `reloaded.rs` | [`Reloaded`]: reloads a certificate directory when its files change |
+//! | `sides.rs` | [`ClientSide`], [`ClusterSide`], [`Trust`]: TLS configurations |
+//! | `accept.rs` | [`accept()`]: the server handshake, with a timeout and a clear error for plaintext clients |
+//! | `guarded.rs` | [`Guarded`]: closes an accepted connection that sends empty TLS records |
+//! | `peer.rs` | mutual TLS within a cluster: both ends present a certificate of this cluster |
+//! | `authority.rs` | [`Authority`]: a CA that issues certificates |
 //!
 //! Invariants: what is served was checked as a whole, so a key never meets another certificate; a state of the files that
 //! is wrong is told, and changes nothing; private keys are in no message and no `Debug`.

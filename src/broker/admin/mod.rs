@@ -3,13 +3,13 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `queues.rs` | counts, leaders and effective attributes of queues |
-//! | `state.rs` | [`Admin`]: what the requests of the admin API share |
-//! | `statistics.rs` | the node in figures |
-//! | `topic_list.rs` | the list of all topics, which the operator follows |
-//! | `topic_names.rs` | whether the names and numbers of a topic can be |
-//! | `topic_room.rs` | whether there is memory for the bindings of a topic |
-//! | `topics.rs` | topics: declaring, removing and looking at them, for the admin API |
-//! | `users.rs` | users: declaring, removing and looking at them, for the admin API |
+//! | `state.rs` | [`Admin`]: the state that admin API requests share |
+//! | `statistics.rs` | the node's statistics, for metrics |
+//! | `topic_list.rs` | the list of all topics, which the operator watches |
+//! | `topic_names.rs` | validates the names and numbers of a topic |
+//! | `topic_room.rs` | checks that a topic's bindings fit the memory budget |
+//! | `topics.rs` | declares, removes and reads topics |
+//! | `users.rs` | declares, removes and reads users |
 //! | `virtual_hosts.rs` | virtual hosts and their policies |
 
 mod queues;

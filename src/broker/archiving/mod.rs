@@ -10,37 +10,43 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `backups.rs` | [`Backups`]: what archiving, backups and restores share |
-//! | `archiver.rs` | [`Archiver`]: the next part of each group's log, and bases where it needs them |
-//! | `place.rs` | how far a group's log is archived, and what waits behind that |
-//! | `backlog.rs` | since when that waits |
-//! | `astray.rs` | shards of which the archive has what this cluster has not |
-//! | `contact.rs` | whether the archive does what is asked, and when it may be asked again |
-//! | `base.rs` | a base, written; or what stands in for it |
-//! | `gap.rs` | a gap, noted in the archive while its base is written |
-//! | `job.rs`, `cut.rs` | a shard's part in a backup: as a task, and what is made |
-//! | `noted.rs` | how far each group's log was archived, noted for the next start |
-//! | `figures.rs` | [`ArchiveFigures`]: how it is with the archive |
-//! | `prune.rs` | what no backup needs goes |
-//! | `prunes.rs` | one prune at a time, and one more for the backups that are removed meanwhile |
-//! | `reading.rs` | a read, tried again where the archive is away for a moment |
-//! | `replay.rs` | the log of a shard, read back: in order, without a hole, up to the end that is wanted |
-//! | `source.rs`, `source_error.rs` | which bases and ends make a cluster as it was, and why none do |
-//! | `source/folders.rs` | which folder that is taken from, where several clusters have had a name |
-//! | `source/absent.rs` | the shards that a restore needs, and of which an archive has nothing |
-//! | `source/backed_up.rs` | whether a restore to the last moment, or to a time, has all that the backups before it have |
-//! | `source/brought_back.rs` | whether the shards of an archive may be of two histories |
-//! | `source/cut.rs` | what a backup has of a shard: all up to its cut, and what was published behind that |
-//! | `source/gone.rs` | shards that went after the time that is restored to, and whose archives may end before it |
-//! | `source/history.rs` | whether a folder goes on with all that an earlier one has |
-//! | `source/others.rs` | what is told of other folders of that name: an earlier one may have more, a later one is passed over |
-//! | `source/shard.rs`, `source/catalogue.rs` | the base and the end of one shard; the catalogue, replayed |
-//! | `continuous.rs` | what this node archives |
-//! | `coordinator.rs` | backups of the cluster |
-//! | `pruning.rs` | how what no backup needs goes from the archive, also after a failure or a stop |
-//! | `restore.rs` | a shard of a new cluster, made of what an archive has |
-//! | `retention.rs` | what stays on the disk because it is not archived yet, and its bound |
-//! | `search.rs` | the search in an archive for what a new cluster begins with |
+//! | `backups.rs` | [`Backups`]: the state that archiving, backups and restores share |
+//! | `archiver.rs` | [`Archiver`]: uploads the next part of each group's log, and a base (snapshot) if one is needed |
+//! | `place.rs` | the archiving progress of a group's log, and the entries that remain |
+//! | `backlog.rs` | the age of the unarchived entries |
+//! | `astray.rs` | detects shards whose archive has diverged: it has entries that this cluster lacks |
+//! | `contact.rs` | the archive client: tracks failures, and paces retries |
+//! | `base.rs` | writes a base, or finds a substitute for it |
+//! | `gap.rs` | marks a log gap in the archive while the base that closes it is written |
+//! | `job.rs`, `cut.rs` | the task that backs up one shard; the base and the cut that it produces |
+//! | `noted.rs` | `archived.json`: saves each group's archiving progress for the next start |
+//! | `figures.rs` | [`ArchiveFigures`]: the archive's statistics, for metrics |
+//! | `prune.rs` | deletes the objects that no backup needs |
+//! | `prunes.rs` | runs one prune at a time, and one more if backups are removed meanwhile |
+//! | `reading.rs` | retries a read while the archive is briefly unavailable |
+//! | `replay.rs` | replays a shard's archived log in order, without gaps, up to the requested end |
+//! | `source.rs`, `source_error.rs` | selects the bases and log ends for a restore; the errors of that selection |
+//! | `source/folders.rs` | selects the folder to restore from if several clusters have had the same name |
+//! | `source/absent.rs` | finds shards that a restore needs and the archive lacks |
+//! | `source/backed_up.rs` | checks that a restore to the latest state or to a point in time includes all earlier backups |
+//! | `source/brought_back.rs` | detects whether an archive may mix two histories after volumes were rolled back |
+//! | `source/cut.rs` | a backup's range of a shard: everything up to its cut, and the publishes after it |
+//! | `source/ends.rs` | fixes the log ends for a restore to the latest state or to a future time |
+//! | `source/gone.rs` | shards that were removed after the restore time, and whose archives may end before it |
+//! | `source/heirs.rs` | the source of a shard that replaced an abandoned one |
+//! | `source/history.rs` | checks that a folder continues the whole history of an earlier one |
+//! | `source/others.rs` | warns of other folders with the same name: an earlier one may have more, a later one is ignored |
+//! | `source/shard.rs`, `source/catalogue.rs` | selects the base and the log end of one shard; replays the catalogue |
+//! | `continuous.rs` | continuous archiving on this node, and its reports to peers |
+//! | `coordinator.rs` | coordinates a backup of the whole cluster |
+//! | `pruning.rs` | prunes in the background, and resumes after a failure or a restart |
+//! | `restore.rs` | restores a shard of a new cluster from an archive |
+//! | `restore/overdue.rs` | reports messages of restored logs that are already past their retention |
+//! | `restore/progress.rs` | the progress that one restore attempt passes to the next |
+//! | `restore/room.rs` | backpressure: a restore waits while compaction frees space |
+//! | `retention.rs` | log retention: keeps unarchived entries on disk, up to a limit |
+//! | `search.rs` | searches an archive for the restore source of a new cluster |
+//! | `fixture.rs` | archive contents for tests |
 //!
 //! Nothing here waits for clients, and no client for anything here: docs/decisions/0016-what-a-backup-is-made-of.md.
 

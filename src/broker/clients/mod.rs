@@ -2,22 +2,22 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `sessions.rs` | [`Sessions`]: sessions open, hear of alarms, and close |
-//! | `cut_off.rs` | a node that is cut off from its cluster for long closes its sessions |
-//! | `exclusive.rs` | exclusive queues are deleted when their owners have left |
-//! | `late.rs` | messages that consumers get later, as there was no memory for them |
-//! | `leaderless.rs` | what clients are answered while a queue has no leader |
-//! | `left_behind.rs` | mirrors of this node whose logs are read at their leaders, as these send them nothing |
+//! | `sessions.rs` | [`Sessions`]: opens and closes sessions, and notifies them of alarms |
+//! | `cut_off.rs` | closes the sessions of a node that a network partition isolates for long |
+//! | `exclusive.rs` | deletes exclusive queues after their owners have disconnected |
+//! | `late.rs` | rereads deliveries that were deferred for lack of memory |
+//! | `leaderless.rs` | answers clients while a queue has no leader |
+//! | `left_behind.rs` | detects local replicas that their leaders no longer update, so that log reads go to the leader |
 //! | `limits.rs` | counts connections and channels against the limits of users and virtual hosts |
-//! | `log_consumers.rs` | a session's consumers of logs |
-//! | `log_keys.rs` | the keys of messages of logs, each found once for all consumers of this node that have a filter |
+//! | `log_consumers.rs` | a session's consumers of logs (streams) |
+//! | `log_keys.rs` | caches the keys of log messages for all filtering consumers on this node |
 //! | `log_reads.rs` | clients read logs from any replica |
-//! | `login.rs` | who logs in, and the sessions of deleted users and virtual hosts |
-//! | `owned.rs` | the exclusive queues that sessions count on, and the end of a session that has lost one |
-//! | `pacing.rs` | the pace of what clients declare, bind and get in vain while a disk is short of space |
-//! | `passwords.rs` | checking passwords, at nobody else's cost |
-//! | `remote_reads.rs` | the turns of reads of logs at other nodes |
-//! | `replies.rs` | direct reply-to: the addresses of channels, and the way of a reply |
+//! | `login.rs` | authentication; closes the sessions of deleted users and virtual hosts |
+//! | `owned.rs` | tracks each session's exclusive queues, and closes a session that has lost one |
+//! | `pacing.rs` | throttles declarations, bindings and empty gets while a disk is short of space |
+//! | `passwords.rs` | verifies passwords, without letting the cost of hashing delay other clients |
+//! | `remote_reads.rs` | limits and shares concurrent log reads on other nodes |
+//! | `replies.rs` | direct reply-to: the addresses of channels, and the routing of replies |
 
 mod cut_off;
 mod exclusive;

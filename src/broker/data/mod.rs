@@ -9,10 +9,10 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `open.rs` | [`open_when_free`]: the data, or what is to be done where it is damaged |
-//! | `set_aside.rs` | [`Directory`]: moves damaged data aside, and clears it away in the end |
-//! | `record.rs` | [`Record`]: `damaged.json`, what is known of the damage |
-//! | `verify.rs` | [`verify()`]: looks at all of it, offline |
+//! | `open.rs` | [`open_when_free`]: opens the data, or decides how to handle its corruption |
+//! | `set_aside.rs` | [`Directory`]: quarantines corrupt data, and deletes it when it is no longer needed |
+//! | `record.rs` | [`Record`]: `damaged.json`, which records the corruption |
+//! | `verify.rs` | [`verify()`]: checks all of a node's data offline |
 
 mod open;
 mod record;

@@ -2,23 +2,24 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `shard_client.rs` | [`ShardClient`]: commands go into a shard through its outbox, and their outcomes come back as confirms |
-//! | `outbox.rs` | [`Outbox`]: requests to one shard, once and in order, whatever happens to its leader |
-//! | `waiter.rs` | [`Waiter`]: who is told when a request has taken effect |
+//! | `shard_client.rs` | [`ShardClient`]: submits commands through a shard's outbox, and turns their outcomes into confirms |
+//! | `outbox.rs` | [`Outbox`]: sends requests to one shard once and in order, across leader changes |
+//! | `waiter.rs` | [`Waiter`]: the recipient to notify when a request has been applied |
 //! | `consumers.rs` | [`Consumers`]: consumers of this node |
-//! | `consumers/active.rs` | which of them are single active consumers |
-//! | `apart.rs` | their messages, apart from what these came with |
-//! | `holds.rs` | what they hold, and what gets do |
-//! | `telling.rs` | [`Telling`]: the order in which leaders hear of them |
+//! | `consumers/active.rs` | tracks which local consumers are single active consumers |
+//! | `consumers/late.rs` | deliveries that are deferred for lack of memory |
+//! | `apart.rs` | copies deliveries out of larger shared buffers, so that those can be freed |
+//! | `holds.rs` | the unsettled deliveries of consumers and gets |
+//! | `telling.rs` | [`Telling`]: orders the notifications to leaders about this node's consumers |
 //! | `auto_delete.rs` | a client consumes an auto-delete queue, or declares it again |
 //! | `backpressure.rs` | publishers wait while an outbox is full, or a node is short of memory or disk |
-//! | `configuring.rs` | a queue's attributes go into its shard ahead of its messages |
+//! | `configuring.rs` | sends a queue's attributes to its shard ahead of its messages |
 //! | `consuming.rs` | consumers attach, get deliveries and credit, settle, and detach |
-//! | `deletion.rs` | the one way in which a queue is deleted |
-//! | `get.rs` | a client takes a single message from a queue |
-//! | `publishing.rs` | messages on their way into queues, and those whose queues went meanwhile |
+//! | `deletion.rs` | the only code path that deletes a queue |
+//! | `get.rs` | `basic.get`: a client takes a single message from a queue |
+//! | `publishing.rs` | publishes messages, and handles queues that were deleted meanwhile |
 //! | `purging.rs` | a client purges a queue |
-//! | `requests.rs` | calls to a shard's leader, which are repeated when the leader changes |
+//! | `requests.rs` | calls a shard's leader, and retries when the leader changes |
 //! | `results.rs` | the results of commands, and nacks for publishes that a full queue has refused |
 //! | `resync.rs` | after a change of leader or a broken link, this node reports its consumers and sends its requests again |
 

@@ -2,24 +2,24 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `state.rs` | [`Lifecycle`]: what the steps of a node's life share |
-//! | `beginning.rs` | a shard of which a first voter was replaced before it was noted to have begun |
+//! | `state.rs` | [`Lifecycle`]: the state that these steps share |
+//! | `beginning.rs` | handles a shard whose initial voter was replaced before its start was recorded |
 //! | `cluster_view.rs` | the cluster as this node sees it, for the admin API |
-//! | `hand_backs.rs` | how often a shard is handed back to a node that loses it again and again |
-//! | `inherit.rs` | a shard in the place of one of which too little is left, made of that |
-//! | `leadership_transfer.rs` | to whom leadership goes |
-//! | `linkage.rs` | which other nodes are linked with each other, and whether they can do without this one |
-//! | `lost.rs` | shards of which nothing is left, or too little |
-//! | `membership.rs` | forming a cluster, and joining one |
-//! | `phase.rs` | where a node is in its life, and whether clients are sent to it |
-//! | `placement.rs` | emptying a node, and letting go of shards |
+//! | `hand_backs.rs` | backoff for returning leadership to a node that keeps losing it |
+//! | `inherit.rs` | seeds a replacement shard with the remaining data of one that lost its quorum |
+//! | `leadership_transfer.rs` | decides when to transfer leadership, and to which node |
+//! | `linkage.rs` | the connectivity among the other nodes, and whether they can do without this one |
+//! | `lost.rs` | handles shards that have lost their quorum or all their replicas |
+//! | `membership.rs` | forms or joins a cluster |
+//! | `phase.rs` | a node's lifecycle phase, and its readiness for clients |
+//! | `placement.rs` | drains a node, and drops replicas that have moved elsewhere |
 //! | `reconcile.rs` | the reconcile loop: links, replicas, members, leaders |
-//! | `reconfigure.rs` | the members of the groups that this node leads |
-//! | `recover.rs` | a cluster that lost most of its volumes, and goes on with what is left |
-//! | `refill.rs` | the end of what follows damage |
+//! | `reconfigure.rs` | Raft membership changes in the groups that this node leads |
+//! | `recover.rs` | disaster recovery after a cluster has lost most of its volumes |
+//! | `refill.rs` | finishes the recovery from corruption once peers have refilled this node |
 //! | `removals.rs` | shards whose data is being removed from this node |
-//! | `rivals.rs` | how it does not go on by a second node while the first is started again |
-//! | `scrubbing.rs` | how damage is looked for in what nobody reads, and when the node ends for it |
+//! | `rivals.rs` | prevents split brain: no second node recovers the cluster while the first restarts |
+//! | `scrubbing.rs` | scrubs sealed segments for corruption, and decides when the node exits because of it |
 
 mod beginning;
 mod cluster_view;

@@ -5,23 +5,23 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `peers.rs` | [`Peers`]: the one way to send to a node or to call it |
+//! | `peers.rs` | [`Peers`]: the only entry point for sending to a node or calling it |
 //! | `frame.rs` | frames, and the hello that begins a connection |
-//! | `connection.rs` | an open connection: frames out and in, pings |
-//! | `network.rs` | [`Network`]: what carries connections: TCP, or a simulation |
-//! | `names.rs` | lookups of names by the operating system, shared by all who ask |
-//! | `opening.rs` | opens a connection: the lookup of a name, and the hello |
-//! | `dial.rs` | connections to one other node, kept up |
+//! | `connection.rs` | an open connection: sends and receives frames and pings |
+//! | `network.rs` | [`Network`]: the transport: TCP, or a simulation |
+//! | `names.rs` | DNS lookups by the operating system, shared among callers |
+//! | `opening.rs` | opens a connection: the DNS lookup and the hello |
+//! | `dial.rs` | dials one peer, and reconnects |
 //! | `allowance.rs` | bounds the direct replies that wait on a link |
-//! | `pings.rs` | how long the pings of a connection take, and how far the other node has read |
-//! | `deadline.rs` | until when a call is waited for, by the clock of the node that is to carry it out |
-//! | `listen.rs` | connections from other nodes |
-//! | `call.rs` | what nodes ask and tell each other |
-//! | `activation.rs` | what nodes tell each other of single active consumers |
-//! | `usage.rs` | the counts of connections and channels in such a call |
-//! | `clock.rs` | what time it is, as the nodes agree |
-//! | `leaders.rs` | what nodes have reported: the shards that they lead, their alarms, and the epochs of their resyncs |
-//! | `reach.rs` | with which nodes this one is linked both ways |
+//! | `pings.rs` | a connection's round-trip time, and how far the peer has read |
+//! | `deadline.rs` | the deadline of a call, by the clock of the node that executes it |
+//! | `listen.rs` | accepts connections from peers |
+//! | `call.rs` | the calls (RPCs) and notifications between nodes, and their encoding |
+//! | `activation.rs` | peer messages about single active consumers |
+//! | `usage.rs` | peer messages with connection and channel counts, for limits |
+//! | `clock.rs` | the cluster time that the nodes agree on, despite clock skew |
+//! | `leaders.rs` | the leaderships, alarms and resync epochs that nodes have reported |
+//! | `reach.rs` | reachability: the peers with working links in both directions |
 
 mod activation;
 mod allowance;

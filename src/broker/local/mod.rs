@@ -2,9 +2,9 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `local_node.rs` | [`LocalNode`]: who this node is, and the tasks that it runs |
-//! | `memory_alarm.rs` | whether this node takes too much memory for publishers to go on |
-//! | `willingness.rs` | whether this node takes leadership |
+//! | `local_node.rs` | [`LocalNode`]: this node's identity and tasks |
+//! | `memory_alarm.rs` | the memory alarm, which blocks publishers |
+//! | `willingness.rs` | decides whether this node accepts leadership |
 
 mod local_node;
 mod memory_alarm;

@@ -1,15 +1,15 @@
 //! Levels: what the brokers of a cluster may write and say while it is upgraded, and some of them run an earlier version.
 //!
-//! | level | since | what came with it |
+//! | level | since | what it introduced |
 //! |---|---|---|
 //! | 1 | 0.1.0 | levels |
-//! | 2 | 0.1.0 | shards without queues go where they keep a node from being emptied; a new queue keeps the nodes that it needs |
-//! | 3 | 0.1.0 | an auto-delete queue stays that is declared again after its last consumer was lost; its leader notes a consumer, for its term |
-//! | 4 | 0.1.0 | a shard that loses its majority for good before it is restored is made of the archive again |
-//! | 5 | 0.1.0 | a log that may have lost its end skips offsets |
-//! | 6 | 0.1.0 | shards go into as many zones as there are as it is reached, and whenever a node comes in or has its share again |
-//! | 7 | 0.1.0 | nodes are made even within each pool of shards, and only then in all: as it is reached, and from then on |
-//! | 8 | 0.1.0 | no zone has so many mirrors of a shard, or voters of the catalogue, that its loss takes a majority which could be kept; a new queue keeps the nodes with the lowest ordinals |
+//! | 2 | 0.1.0 | shards without queues are removed if they block draining a node; a new queue keeps the nodes that it needs |
+//! | 3 | 0.1.0 | an auto-delete queue survives if it is redeclared after its last consumer was lost; its leader records a consumer, for its term |
+//! | 4 | 0.1.0 | a shard that loses its quorum for good before its restore ends is restored from the archive again |
+//! | 5 | 0.1.0 | a log that may have lost its tail skips offsets |
+//! | 6 | 0.1.0 | shards are spread across all zones when the level is reached, and whenever a node joins or regains its share |
+//! | 7 | 0.1.0 | nodes are balanced within each pool of shards first, and then overall: when the level is reached, and from then on |
+//! | 8 | 0.1.0 | if avoidable, no zone holds so many replicas of a shard, or voters of the catalogue, that its loss breaks the quorum; a new queue keeps the nodes with the lowest ordinals |
 //! | 9 | 0.1.0 | queue attributes, dead letters, delays and transactions; headers and alternate exchanges, and bindings between exchanges; policies, virtual hosts, limits and topic permissions |
 //!
 //! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
@@ -17,9 +17,9 @@
 //! sake, so that the others keep their way back: each says in [`Reached::of`] how it comes, also straight from level 1. What is new
 //! belongs to a new level, and is not written before the cluster has that:
 //!
-//! - a command of the catalogue says its own in `Command::level`;
-//! - whoever writes anything else that is new, for a shard, a snapshot or another broker, asks [`CatalogueClient::level`];
-//! - where a command is to do something else than before, it does so from a level of the catalogue on, for all copies alike.
+//! - a catalogue command declares its level in `Command::level`;
+//! - code that writes anything else new, for a shard, a snapshot or another broker, checks [`CatalogueClient::level`];
+//! - if a command's behaviour changes, it changes from a given level of the catalogue on, on all replicas alike.
 //!
 //! A broker that meets what it does not know all the same, as it was started with an earlier version, stops there:
 //! docs/decisions/0023-levels.md.

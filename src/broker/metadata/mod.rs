@@ -2,15 +2,15 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `client.rs` | [`CatalogueClient`]: reads of this node's replica of the catalogue |
-//! | `admission.rs` | how many changes of the catalogue clients have under way |
-//! | `catch_up.rs` | how this node's copy of the catalogue catches up with the cluster's |
-//! | `level.rs` | what may be written and said while brokers of two versions run |
-//! | `location.rs` | where a queue is |
-//! | `machine.rs` | [`CatalogueMachine`]: the catalogue as the machine of a Raft group that every node holds |
-//! | `routing.rs` | runs costly matches on other threads |
-//! | `offsets.rs` | how logs skip offsets where they may have lost their ends |
-//! | `proposing.rs` | how a command gets into the catalogue's log, unless it comes late |
+//! | `client.rs` | [`CatalogueClient`]: reads this node's replica of the catalogue |
+//! | `admission.rs` | limits the catalogue changes that clients have in flight |
+//! | `catch_up.rs` | linearizable reads: this node's replica catches up with the cluster |
+//! | `level.rs` | feature levels: what brokers may write and send during a rolling upgrade |
+//! | `location.rs` | the location of a queue |
+//! | `machine.rs` | [`CatalogueMachine`]: the catalogue as the state machine of a Raft group that spans all nodes |
+//! | `routing.rs` | runs expensive routing matches on other threads |
+//! | `offsets.rs` | makes logs skip offsets if they may have lost their tails |
+//! | `proposing.rs` | proposes a command to the catalogue, and rejects stale ones |
 
 mod admission;
 mod catch_up;

@@ -3,13 +3,13 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `parts.rs` | [`Parts`]: builds the duties of a node, each from those below it |
-//! | `dispatch.rs` | the one way in: each message and call, from another node or from this one, goes to the duty that handles it |
+//! | `dispatch.rs` | dispatches every message and call, remote or local, to the duty that handles it |
 //! | `fixture.rs` | nodes for tests |
-//! | `inspection.rs` | what only a simulation asks |
-//! | `ports.rs` | the node as the port of front ends |
-//! | `start.rs` | [`Node`]: starting, and what it is asked from outside |
-//! | `stop.rs` | handing over, and stopping |
-//! | `virtual_hosts.rs` | what it is asked about virtual hosts and policies |
+//! | `inspection.rs` | exposes internal state to simulations |
+//! | `ports.rs` | implements the port that front ends call |
+//! | `start.rs` | [`Node`]: startup, and the public API |
+//! | `stop.rs` | leadership transfer and shutdown |
+//! | `virtual_hosts.rs` | the node's API for virtual hosts and policies |
 
 mod dispatch;
 #[cfg(test)]

@@ -3,32 +3,32 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `replicas.rs` | [`Replicas`]: the replicas that are open on this node |
-//! | `state.rs` | [`ShardState`]: the replicated machine, and the dispatchers while this replica leads |
-//! | `state/claims.rs` | what nodes tell a leader of what their consumers hold |
-//! | `state/get.rs` | single messages for gets |
-//! | `state/renewal.rs` | whether an auto-delete queue that is declared again is to be kept |
-//! | `leader_state.rs`, `entry_cache.rs` | what a leader knows and does not replicate; entries of the log in memory |
-//! | `rules.rs`, `state/rules.rs` | the leader enforces time to live and lengths, keeps the active consumer, and lets queues expire |
-//! | `timers.rs` | when it must look at a queue again |
-//! | `configuring.rs` | it keeps the attributes of its queues equal to the catalogue's |
-//! | `unread.rs` | queues that wait for an entry to be read |
-//! | `doubt.rs` | what a leader doubts of a node after a connection broke |
-//! | `missed.rs` | consumers that a leader has given up with their node, and that may come back |
-//! | `logs.rs` | reading of logs: from any replica, and nothing is kept of who reads |
-//! | `in_turn.rs` | reads of the journal for whoever waits only so long |
-//! | `batcher.rs` | [`Batcher`]: requests of all nodes, put together into entries |
-//! | `replica.rs` | [`Replica`]: group, state and batcher, and what follows a change of leader |
-//! | `action.rs` | what a shard's leader decides, and the one place that carries it out |
-//! | `auto_delete.rs` | how an auto-delete queue stays that is declared again after its last consumer was lost |
-//! | `compaction.rs` | how the logs of all replicas are kept short, and their journal small |
-//! | `consuming.rs` | the leader attaches consumers, answers gets, and requeues what lost nodes held |
+//! | `state.rs` | [`ShardState`]: the replicated state machine, and the dispatchers while this replica leads |
+//! | `state/claims.rs` | resync: nodes report their unsettled deliveries to the leader |
+//! | `state/get.rs` | takes single messages for `basic.get` |
+//! | `state/renewal.rs` | decides whether a redeclared auto-delete queue is kept |
+//! | `leader_state.rs`, `entry_cache.rs` | the leader's unreplicated state; its cache of log entries |
+//! | `rules.rs`, `state/rules.rs` | the leader enforces message TTL, length limits, single active consumer and queue expiry |
+//! | `timers.rs` | the leader's timers for queues |
+//! | `configuring.rs` | the leader keeps the attributes of its queues equal to the catalogue's |
+//! | `unread.rs` | queues that wait for a log entry to be read from disk |
+//! | `doubt.rs` | deliveries that a broken connection may have lost |
+//! | `missed.rs` | consumers that the leader dropped with their unreachable node, and that may return |
+//! | `logs.rs` | stateless reads of logs (streams) from any replica |
+//! | `in_turn.rs` | queues journal reads, each with a deadline for its start |
+//! | `batcher.rs` | [`Batcher`]: batches the requests of all nodes into log entries |
+//! | `replica.rs` | [`Replica`]: joins group, state and batcher, and handles leader changes |
+//! | `action.rs` | the actions that a leader decides on, and the one place that executes them |
+//! | `auto_delete.rs` | keeps an auto-delete queue that is redeclared after its last consumer was lost |
+//! | `compaction.rs` | compacts the logs of all replicas, and their journal |
+//! | `consuming.rs` | the leader attaches consumers, answers gets, and requeues the deliveries of lost nodes |
 //! | `deletion.rs` | the leader deletes a queue |
 //! | `forwarding.rs` | the leader forwards dead letters and delayed messages |
 //! | `leadership.rs` | this node announces the shards that it leads |
-//! | `log_answers.rs` | room for large answers to reads of logs from other nodes |
+//! | `log_answers.rs` | bounds the memory of large responses to remote log reads |
 //! | `log_requests.rs` | a replica answers reads of logs, and the leader trims them by their retention |
-//! | `purging.rs` | how a queue is purged, and only once |
-//! | `reconcile.rs` | the queues that reconciling makes, deletes and clears in the shards that this node leads |
+//! | `purging.rs` | purges a queue only once, even if the call is retried |
+//! | `reconcile.rs` | reconciles the shards that this node leads: creates, deletes and clears queues |
 //! | `reports.rs` | leaders report the members of their shards, and which are in sync |
 
 mod action;

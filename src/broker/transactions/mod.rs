@@ -8,11 +8,11 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `state.rs` | [`Transactions`]: the open transactions of this node, and the way of a command to a shard |
-//! | `deliveries.rs` | [`Deliveries`]: what a transaction settles, which is requeued unless it commits |
-//! | `plan.rs` | [`Plan`]: a routed transaction, by shard and within its bounds |
+//! | `state.rs` | [`Transactions`]: tracks this node's open transactions, and sends their commands to shards |
+//! | `deliveries.rs` | [`Deliveries`]: the deliveries that a transaction settles, which are requeued unless it commits |
+//! | `plan.rs` | [`Plan`]: a routed transaction, split by shard and checked against its limits |
 //! | `coordinator.rs` | the steps of one attempt to commit |
-//! | `recovery.rs` | leaders resolve what an owner has left behind |
+//! | `recovery.rs` | leaders resolve transactions that their owners have abandoned |
 //!
 //! `session/committing.rs` routes the messages, and repeats an attempt that was aborted through no fault of its client.
 

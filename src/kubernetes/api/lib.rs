@@ -12,23 +12,25 @@
 //! |---|---|
 //! | `message_queue.rs`, `message_queue_status.rs` | [`MessageQueue`]: a cluster of brokers |
 //! | `topic.rs`, `topic_status.rs` | [`Topic`]: an exchange, its bindings and its queues |
-//! | `user.rs`, `user_status.rs` | [`User`]: who may log in, and what it may do |
-//! | `attributes.rs` | the attributes that a queue of a topic and a policy share, and their check |
-//! | `virtual_host.rs` | virtual hosts and policies of a cluster, and their check |
-//! | `restrictions.rs` | topic permissions and limits of a user, and their check |
-//! | `declaration.rs` | checked topics and users as the admin API takes them |
+//! | `user.rs`, `user_status.rs` | [`User`]: a login and its permissions |
+//! | `attributes.rs` | the attributes that a topic's queues and policies share, and their validation |
+//! | `virtual_host.rs` | virtual hosts and policies of a cluster, and their validation |
+//! | `restrictions.rs` | topic permissions and limits of a user, and their validation |
+//! | `declaration.rs` | converts validated topics and users for the admin API |
 //! | `backup.rs` | [`Backup`]: one backup of one cluster |
-//! | `backup_settings.rs` | where a cluster is archived, when backups are made, what a new one begins with |
-//! | `listener.rs`, `exposure.rs`, `tls.rs` | a cluster's ports for clients: what is spoken there, from where they are reached, TLS |
-//! | `network_policy.rs` | who may reach the brokers at all |
-//! | `condition.rs` | every type of condition, and every reason, with the sentence that documents it |
-//! | `sentence.rs` | what is said of a wrong field, at admission and elsewhere |
-//! | `cluster.rs`, `checked_topic.rs`, `checked_user.rs` | the checked forms |
-//! | `upgrade.rs` | when brokers may be restarted |
-//! | `quantity.rs`, `time_span.rs` | sizes and times as people write them |
-//! | `parse.rs`, `yaml.rs` | a file of resources, with line and field of what is wrong in it |
-//! | `generate.rs`, `reference/` | the files made from these types: definitions, and the pages that document them |
-//! | `examples/` | an example of each kind, which these pages show |
+//! | `backup_settings.rs` | a cluster's archive location, backup schedule and restore source |
+//! | `listener.rs`, `exposure.rs`, `tls.rs` | a cluster's client listeners: protocol, external access, TLS |
+//! | `network_policy.rs` | the network policy: who may connect to the brokers |
+//! | `condition.rs` | every condition type and reason, with its documentation |
+//! | `sentence.rs` | validation messages, for admission and elsewhere |
+//! | `invalid.rs` | the validation errors of a resource |
+//! | `rules.rs` | tests of the CEL rules that the API server checks at admission |
+//! | `cluster.rs`, `checked_topic.rs`, `checked_user.rs` | the validated forms of the resources |
+//! | `upgrade.rs` | maintenance windows and approval for broker restarts |
+//! | `quantity.rs`, `time_span.rs` | parse byte sizes and durations |
+//! | `parse.rs`, `yaml.rs` | parse a YAML file of resources, and report errors with line and field |
+//! | `generate.rs`, `reference/` | generate the CRDs and their reference pages |
+//! | `examples/` | an example of each kind, for the reference pages |
 //!
 //! Invariant: what the API server admits by its rules, the check admits, but for what only several resources together
 //! can tell, the details of a crontab or of an IPv6 address, and the bounds of attributes and policies; both say the same

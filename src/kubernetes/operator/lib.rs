@@ -10,50 +10,52 @@
 //!
 //! | folder or file | what is in it |
 //! |---|---|
-//! | `message_queue/` | a reconcile of a `MessageQueue`, one file a phase; `build/` has one file per Kubernetes object |
-//! | `topic/`, `user/` | a reconcile of a `Topic` and of a `User`, one file a phase |
-//! | `backup/` | a reconcile of a `Backup`, and of the pod that restores one to see whether it can be |
-//! | `run.rs`, `controllers.rs` | the process; one controller for each kind, and what starts its reconciles |
-//! | `settings.rs`, `context.rs` | what the process is started with; what every reconcile has at hand |
-//! | `watched.rs` | resources as their watches have them, also those that cannot be read |
-//! | `index.rs` | resources by the names that they mention |
-//! | `waking.rs` | which of them are looked at because something else has changed |
-//! | `cluster_state.rs` | the cluster that they belong to |
-//! | `own_brokers.rs` | which brokers are that cluster's own |
-//! | `siblings.rs` | who has a name that several want |
-//! | `times.rs` | times that others wrote down, by clocks of their own |
-//! | `links.rs` | what brokers have of topics, as they tell it |
-//! | `topic_lists.rs` | how much of that is kept |
-//! | `objects.rs` | kinds of objects that the operator owns; whether what is there is what is wanted |
-//! | `quantity.rs` | quantities of Kubernetes, by what they are worth |
-//! | `touched.rs` | objects of which a watch tells only that they changed |
-//! | `plain.rs` | JSON that others wrote, read as it stands |
-//! | `finalizers.rs` | finalizers of resources of ours |
-//! | `backoff.rs` | how long to wait after what did not go on |
-//! | `names.rs` | names and labels of what it owns |
-//! | `lease.rs` | which of several operators acts |
-//! | `probes.rs` | `/livez` and `/readyz`, and the port of the metrics |
-//! | `metrics/` | the operator in figures |
-//! | `bad_weather.rs` | tests: an API server that is slow, fails, refuses, or is gone |
-//! | `model/` | tests: a Kubernetes and brokers in memory, under the operator as it runs, where all goes wrong that a seed says |
-//! | `rights.rs` | tests: what the chart lets the operator do, and these API servers no more than that |
-//! | `gitops.rs` | tests: what GitOps tools make of the statuses |
+//! | `message_queue/` | reconciles a `MessageQueue`, with one file per phase; `build/` has one file per Kubernetes object |
+//! | `topic/`, `user/` | reconcile a `Topic` and a `User`, with one file per phase |
+//! | `backup/` | reconciles a `Backup`, and the pod that verifies it by a test restore |
+//! | `run.rs`, `controllers.rs` | the process; one controller for each kind, and its reconcile triggers |
+//! | `settings.rs`, `context.rs` | the operator's settings; the context that all reconciles share |
+//! | `error.rs` | the errors of a reconcile and of the operator |
+//! | `watched.rs` | the watch cache of our resources, including those that cannot be parsed |
+//! | `index.rs` | indexes resources by the names that they refer to |
+//! | `waking.rs` | selects the resources to reconcile when a related object changes |
+//! | `cluster_state.rs` | the state of the cluster that a `Topic` or a `User` belongs to |
+//! | `own_brokers.rs` | decides which brokers belong to a cluster |
+//! | `siblings.rs` | resolves conflicts between resources that claim the same name |
+//! | `times.rs` | timestamps that others wrote, allowing for clock skew |
+//! | `links.rs` | the topic watch: long-polls brokers for changes to topics |
+//! | `topic_lists.rs` | limits how much of a broker's topic list is kept |
+//! | `objects.rs` | the kinds of objects that the operator owns; compares actual with desired objects |
+//! | `quantity.rs` | compares Kubernetes quantities by value |
+//! | `touched.rs` | metadata-only watches |
+//! | `plain.rs` | parses foreign JSON literally, without `serde_json`'s special keys |
+//! | `finalizers.rs` | the finalizers on our resources |
+//! | `backoff.rs` | the retry backoff after a failed reconcile |
+//! | `names.rs` | the names and labels of owned objects |
+//! | `lease.rs` | leader election among operators, by a Lease |
+//! | `probes.rs` | `/livez`, `/readyz`, and the metrics port |
+//! | `metrics/` | the operator's metrics |
+//! | `fixture.rs` | tests: parsed and validated resources |
+//! | `bad_weather.rs`, `bad_weather/` | tests: fault injection by an API server that is slow, fails, refuses, or is down |
+//! | `model/` | tests: a seeded simulation of Kubernetes, brokers and faults, under the real controllers |
+//! | `rights.rs` | tests: restricts the fake API servers to the chart's RBAC rules |
+//! | `gitops.rs` | tests: how Flux and Argo CD interpret the statuses |
 //!
 //! Invariants:
 //!
-//! * A cluster is formed once. The intent is written to the status before it is carried out, and while that record stands
-//!   nothing forms a second one.
-//! * A pod is taken away only where its brokers' cluster can do without it, or where it serves nothing anyway, and while nobody
-//!   else takes one away; a volume only when its broker was emptied or never came in, or when it went with its machine and every
-//!   shard has a majority elsewhere, or it is new and no cluster was formed yet.
-//! * No pod, volume or other object of a cluster is taken away by what an earlier reconcile has read.
-//! * The data of a broker is given to another process only when the one that had it is known to be dead.
-//! * What has not been seen to run is given to one broker and no second one.
-//! * Pods' template and configuration change only when what the user wrote changes: a new version of the operator restarts
-//!   nothing by itself, nor does who changes the StatefulSet.
-//! * No claim is given an owner: those of a `MessageQueue` that says `reclaimPolicy: Delete` as it goes, the operator deletes,
-//!   under a finalizer. With `Retain` it gets none. Those on a `Topic` and a `User` are dropped when its cluster is gone
-//!   or going.
+//! * A cluster is formed once. The operator records the intent in the status before it acts, and forms no second cluster
+//!   while that record exists.
+//! * A pod is removed only if its cluster can do without it or it serves nothing anyway, and only while nobody else is
+//!   removing one. A volume is removed only if its broker was drained or never joined, if it was lost with its machine
+//!   and every shard has a quorum elsewhere, or if it is new and no cluster has been formed yet.
+//! * No pod, volume or other object of a cluster is removed based on what an earlier reconcile has read.
+//! * A broker's data passes to another process only when the previous process is known to be dead.
+//! * A change that has not yet been seen to run is rolled out to only one broker (a canary).
+//! * The pod template and the configuration change only when the user's spec changes: neither a new version of the
+//!   operator nor an edit of the StatefulSet restarts anything by itself.
+//! * No volume claim gets an owner reference. If a `MessageQueue` has `reclaimPolicy: Delete` when it is deleted, the
+//!   operator deletes its claims under a finalizer. With `Retain` it gets no finalizer. The finalizers of a `Topic` and a
+//!   `User` are dropped when their cluster is gone or being deleted.
 
 mod backoff;
 mod backup;

@@ -8,42 +8,42 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `serve.rs` | [`serve()`]: a connection from its socket to its end |
-//! | `handshake.rs`, `credentials.rs` | from the first byte to the open virtual host |
-//! | `connection.rs` | an open connection: its state, and how it waits for many things at a time |
-//! | `peer.rs`, `heartbeat.rs`, `alarm.rs` | its client; heartbeats; `connection.blocked` |
-//! | `requests.rs` | its requests that wait, and their answers |
+//! | `serve.rs` | [`serve()`]: serves one connection until it closes |
+//! | `handshake.rs`, `credentials.rs` | the handshake up to `connection.open`; SASL credentials |
+//! | `connection.rs` | the state and the event loop of an open connection |
+//! | `peer.rs`, `heartbeat.rs`, `alarm.rs` | the connection's client; heartbeats; `connection.blocked` |
+//! | `requests.rs` | pending requests, at most one per channel, and their responses |
 //! | `shutdown.rs` | graceful shutdown: clients finish first |
-//! | `dispatch.rs` | from a frame to the method that it is |
-//! | `methods/` | one file a method: parse, do, answer |
-//! | `deliver.rs` | events of the session, as frames |
-//! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | a channel's state |
+//! | `dispatch.rs` | dispatches each frame to its handler |
+//! | `methods/` | one file per method: parse, execute, respond |
+//! | `deliver.rs` | writes session events as frames: deliveries, confirms, cancels, alarms |
+//! | `channel.rs`, `slots.rs`, `body.rs`, `confirms.rs`, `held.rs`, `unsettled.rs` | channel state: numbers, partial bodies, confirms, waiting and unsettled deliveries |
 //! | `transaction.rs` | the publishes of an open transaction, and their memory |
 //! | `replies.rs` | direct reply-to |
 //! | `timeouts.rs` | consumer timeouts |
-//! | `release.rs` | deliveries go back when their channel ends; which of them have failed |
-//! | `wire.rs`, `output.rs` | the socket, what was read, what is to be written |
-//! | `announced.rs` | a large frame that has begun to come, and whose memory that is |
-//! | `clog.rs` | what waits in requests and behind them, and whose memory that is |
-//! | `unread.rs` | what the client has not taken yet, and whose memory that is |
-//! | `keeping.rs`, `patience.rs` | what it does not settle; how long it may keep memory that others wait for |
-//! | `pauses.rs` | consumers get nothing while their shared prefetch is used up |
-//! | `stalls.rs` | what has come for them goes back, where it stays used up |
-//! | `pace.rs` | how fast work may be asked for that nothing else waits for |
-//! | `convert.rs`, `arguments/`, `annotations.rs` | between the protocol's words and the domain's |
-//! | `settings.rs` | what may be set of this protocol |
-//! | `counts.rs` | what only this protocol knows to count |
-//! | `complaints.rs` | what is wrong with others, told once a minute |
-//! | `fault.rs` | what goes wrong, as reply codes and sentences |
-//! | `codec/` | the bytes |
+//! | `release.rs` | requeues deliveries when their channel closes, and decides which count as failed |
+//! | `wire.rs`, `output.rs` | the socket, and its read and write buffers |
+//! | `announced.rs` | memory accounting for a large frame that has partly arrived |
+//! | `clog.rs` | memory accounting for blocked publishes, and for frames queued behind requests |
+//! | `unread.rs` | memory accounting for output that the client has not read |
+//! | `keeping.rs`, `patience.rs` | the memory of unsettled deliveries; how long a slow client may hold memory that others wait for |
+//! | `pauses.rs` | pauses consumers while their shared (global) prefetch is exhausted |
+//! | `stalls.rs` | requeues their waiting deliveries if that prefetch stays exhausted |
+//! | `pace.rs` | rate-limits work that has no other backpressure |
+//! | `convert.rs`, `arguments/`, `annotations.rs` | converts between AMQP types and domain types |
+//! | `settings.rs` | the AMQP settings |
+//! | `counts.rs` | AMQP-specific counters, for metrics |
+//! | `complaints.rs` | logs repeated client errors once a minute |
+//! | `fault.rs` | channel and connection errors, with their reply codes and texts |
+//! | `codec/` | encodes and decodes the wire format |
 //!
 //! Invariants:
-//! - One task serves a connection; no message costs a task, a channel or a copy of its body (a body in several frames is
-//!   joined once, and a small one is copied where it waits).
-//! - What a client does not read stays with the broker: a consumer gets no more before what it was sent is written.
-//! - While a request waits, other channels, events, confirms and heartbeats go on; see `connection.rs`.
-//! - Nothing that a client sends makes it panic, or hold more memory than its limits say.
-//! - What is not there is refused with `NOT_IMPLEMENTED` and a sentence, never passed over.
+//! - One task serves a connection. No message needs its own task, channel or copy of its body (except that a body in
+//!   several frames is joined once, and a small one is copied if it has to wait).
+//! - Messages that a client does not read stay with the broker: a consumer gets more only after earlier ones are written.
+//! - A pending request does not block other channels, events, confirms or heartbeats; see `connection.rs`.
+//! - No client input causes a panic, or memory use beyond the limits.
+//! - An unsupported feature is refused with `NOT_IMPLEMENTED` and an explanation, never ignored.
 
 mod alarm;
 mod annotations;

@@ -2,9 +2,9 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `page.rs` | [`page::Page`]: metrics as they are written, one after the other |
-//! | `totals.rs` | of the broker as a whole: as many series whatever it holds |
-//! | `per_object.rs` | of its queues and shards, one by one, up to a limit |
+//! | `page.rs` | [`page::Page`]: writes metrics one after another |
+//! | `totals.rs` | broker-wide metrics, with a fixed number of series |
+//! | `per_object.rs` | per-queue and per-shard metrics, up to a limit |
 //!
 //! Nothing is kept from one page to the next: what is gone is gone from the next page.
 

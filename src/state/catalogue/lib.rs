@@ -2,50 +2,50 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `records.rs` | what is kept of nodes, shards, exchanges, queues, users and topics |
-//! | `command.rs` | how it changes, and what it answers |
-//! | `state.rs` | [`Catalogue`]: all of it, and its indexes |
-//! | `apply.rs` | each command's effect |
-//! | `routes.rs` | the bindings of an exchange as they are matched; routing by one key |
+//! | `records.rs` | the stored records of nodes, shards, exchanges, queues, users and topics |
+//! | `command.rs` | the commands that change the catalogue, and their results |
+//! | `state.rs` | [`Catalogue`]: the whole state, and its indexes |
+//! | `apply.rs` | applies each command |
+//! | `routes.rs` | the routing table of each exchange; routing by one key |
 //! | `walk.rs` | [`Walk`]: routing by several keys, by headers, and through several exchanges |
-//! | `exchanges.rs` | built-in, alternate and delayed exchanges; cascades of deletions |
+//! | `exchanges.rs` | built-in, alternate and delayed exchanges; cascading deletes |
 //! | `bindings.rs` | bindings with arguments, and between exchanges |
-//! | `queues.rs` | queues as clients declare them |
-//! | `equivalence.rs` | whether the arguments of a declaration agree with what exists |
+//! | `queues.rs` | queue declarations by clients |
+//! | `equivalence.rs` | checks that a repeated declaration has equivalent arguments |
 //! | `attributes.rs` | the effective attributes of queues, and their revisions |
-//! | `cycles.rs` | the queues that a dead letter must not go to |
+//! | `cycles.rs` | prevents dead-letter cycles |
 //! | `topic_attributes.rs` | the attributes that a topic gives its queues |
 //! | `policy.rs` | one [`Policy`], and its keys |
-//! | `policies.rs` | which policy applies; putting and deleting them |
+//! | `policies.rs` | selects the policy that applies; puts and deletes policies |
 //! | `hosts.rs` | virtual hosts, and their settings |
 //! | `managed.rs` | the virtual hosts and policies of the cluster's spec |
 //! | `limits.rs` | limits and topic permissions of users |
 //! | `pattern.rs` | regular expressions of permissions and policies |
 //! | `extensions.rs` | the records of level 9, and their sections in a snapshot |
-//! | `unchanged.rs` | commands of clients that would have none, and their answers |
-//! | `declared.rs` | the memory that exchanges, queues and bindings take |
-//! | `placement.rs` | which nodes hold which shards, and lead them |
-//! | `pools.rs` | each node's share of the shards with one number of mirrors |
-//! | `zones.rs` | how many mirrors of a shard one zone may have, and who votes in the catalogue |
-//! | `lost.rs` | shards in the place of those of which nothing is left, or too little |
-//! | `unused.rs` | shards without queues that go, so that a node can be emptied |
-//! | `topics.rs` | the effect of declaring and removing a topic |
-//! | `comparisons.rs` | how topics differ from what there is, kept until something of them changes |
-//! | `mirrors.rs` | whether a topic gets, and has, the mirrors that it asks for |
-//! | `users.rs` | users that are declared, and what they may do |
-//! | `rights.rs` | permissions |
-//! | `level.rs` | the level of each command |
-//! | `majority.rs` | how many are a majority |
-//! | `logs.rs` | queues that are logs, and the partitions of topics |
-//! | `partitions.rs` | where those partitions are, and which of them a message goes to |
-//! | `offsets.rs` | the offsets that logs skip, as they may have lost their ends |
-//! | `restoration.rs` | a cluster that begins with what another one had |
-//! | `parts.rs` | that one's catalogue, where it is too large for one command |
-//! | `changes.rs` | what the last entries have changed, for commands that come late |
-//! | `machine.rs` | the catalogue as a replicated machine |
-//! | `recorded.rs`, `recorded/` | logs of earlier versions, for tests: each version must make the same of them |
+//! | `unchanged.rs` | detects and answers client commands that would change nothing (no-ops) |
+//! | `declared.rs` | memory accounting for exchanges, queues and bindings |
+//! | `placement.rs` | places the replicas and leaders of shards on nodes |
+//! | `pools.rs` | balances nodes within each pool: the shards with the same replica count |
+//! | `zones.rs` | spreads a shard's replicas and the catalogue's voters across zones |
+//! | `lost.rs` | replaces shards that have lost their quorum or all their replicas |
+//! | `unused.rs` | removes shards without queues, so that a node can be drained |
+//! | `topics.rs` | declares and removes a topic atomically |
+//! | `comparisons.rs` | caches the differences between declared topics and the actual state |
+//! | `mirrors.rs` | checks that a topic gets, and has, the replica count that it asks for |
+//! | `users.rs` | declared users and their permissions |
+//! | `rights.rs` | configure, write and read permissions |
+//! | `level.rs` | the feature level that each command requires |
+//! | `majority.rs` | the size of a quorum |
+//! | `logs.rs` | logs (streams), and the partitions of topics |
+//! | `partitions.rs` | locates partitions, and picks the partition for a message |
+//! | `offsets.rs` | the offsets that a log skips after it may have lost its tail |
+//! | `restoration.rs` | restores a new cluster from another one's catalogue, and tracks the progress |
+//! | `parts.rs` | receives a restored catalogue in parts if it is too large for one command |
+//! | `changes.rs` | tracks recent changes, to detect stale commands |
+//! | `machine.rs` | the catalogue as a replicated state machine |
+//! | `recorded.rs`, `recorded/` | compatibility tests: logs of earlier versions must replay to the same state |
 //! | `tests/` | tests of level 9, through commands and snapshots |
-//! | `timing.rs` | how long something takes, for tests |
+//! | `timing.rs` | measures durations in tests |
 
 mod apply;
 mod attributes;

@@ -8,36 +8,37 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `command.rs` | what is replicated, as bytes: requests of nodes, each with commands |
+//! | `command.rs` | the encoding of replicated requests and their commands |
 //! | `operation.rs`, `publish.rs` | the commands of level 9; [`Publish`]: one body for several queues |
 //! | `outcome.rs`, `results.rs` | [`Outcome`] of a request; [`CommandResult`]s, which are replicated |
-//! | `tail.rs` | [`only_published`]: what a restore takes from behind a backup's cut; [`end_of_restore`]: what it adds |
+//! | `tail.rs` | [`only_published`]: filters the log after a backup's cut; [`end_of_restore`]: the entry that a restore appends |
 //! | `shard.rs`, `shard/effects.rs` | [`ShardMachine`]: the queues of one shard; its [`Effects`] |
-//! | `shard/storing.rs`, `shard/settling.rs` | how messages come into queues; how they leave or come back |
-//! | `shard/operations.rs` | passes the commands of level 9 on, and gathers their results |
+//! | `shard/storing.rs`, `shard/settling.rs` | enqueues messages; settles and requeues them |
+//! | `shard/operations.rs` | dispatches the commands of level 9, and collects their results |
 //! | `rules.rs`, `rules/lanes.rs`, `rules/spans.rs` | [`QueueConfig`]; priorities; expiry and sizes of messages |
-//! | `outbound.rs`, `shard/forwarding.rs` | dead letters and delayed messages on their way, a [`Batch`] at a time |
+//! | `outbound.rs`, `shard/forwarding.rs` | forwards dead letters and delayed messages, a [`Batch`] at a time |
 //! | `dead_letter.rs` | [`dead_letter()`] and [`is_cycle`] |
-//! | `transactions.rs`, `shard/transactions.rs` | two-phase commit: what a shard keeps, and how it applies each step |
-//! | `values.rs` | values, lists and tables in the formats of level 9 |
-//! | `stored.rs`, `runs.rs` | [`Queue`]: which messages it has, and where in the log they lie |
-//! | `returns.rs` | how often each of them came back |
-//! | `open_pages.rs` | the queues of a shard together have few pages open |
-//! | `gone.rs` | which queues are gone, so that nothing comes into them again |
-//! | `saved.rs`, `runs/save.rs` | [`SavedShard`]: a shard as it was at a moment, written while it goes on |
-//! | `runs/log.rs` | what is asked of a queue that is a log: by time, from an offset on, what is too old |
-//! | `partition.rs` | [`partition_of`]: which partition of a topic a key belongs to |
-//! | `entries.rs`, `opened.rs` | which entries of the log are needed; [`OpenedEntry`]: the messages in one |
+//! | `transactions.rs`, `shard/transactions.rs` | two-phase commit: a shard's transaction state, and how it applies each step |
+//! | `values.rs` | encodes values, lists and tables for the formats of level 9 |
+//! | `stored.rs`, `runs.rs` | [`Queue`]: the index of a queue's messages and their locations in the log |
+//! | `returns.rs` | counts how often each message was requeued |
+//! | `open_pages.rs` | limits the open pages of all queues of a shard |
+//! | `gone.rs` | remembers deleted queues, so that no late message enters them |
+//! | `saved.rs`, `runs/save.rs` | [`SavedShard`]: a snapshot of a shard, written while the shard keeps running |
+//! | `runs/log.rs` | queries on a log (stream): by time, by offset, and for retention |
+//! | `partition.rs` | [`partition_of`]: maps a key to a partition of a topic |
+//! | `entries.rs`, `opened.rs` | tracks the live entries of the log; [`OpenedEntry`]: the decoded messages of one |
 //! | `numbers.rs` | [`Numbers`] of messages, as ranges |
-//! | `deduplication.rs` | each node's requests are taken once, and in order |
-//! | `dispatcher.rs`, `unsettled.rs` | [`Dispatcher`]: which message is handed out next, and who holds what |
-//! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: who has room, and whose turn it is |
-//! | `dispatcher/returned.rs` | which messages are ready again |
+//! | `deduplication.rs` | applies each node's requests once, and in order |
+//! | `dispatcher.rs`, `unsettled.rs` | [`Dispatcher`]: picks the next message to deliver, and tracks unsettled deliveries |
+//! | `dispatcher/consumers.rs` | a queue's [`Consumer`]s: which have credit, and which is next |
+//! | `dispatcher/returned.rs` | the set of requeued messages |
 //! | `dispatcher/rules.rs`, `dispatcher/selection.rs`, `dispatcher/cursor.rs` | priority, order, delay; [`Enforcement`] of expiry and length |
 //! | `dispatcher/single_active.rs` | single active consumer |
-//! | `window.rs` | [`Window`]: what may be under way to a consumer; [`InFlight`]: what is |
-//! | `message.rs`, `annotations.rs` | messages as bytes |
-//! | `routing/` | [`Exchange`]: from routing keys to queues |
+//! | `window.rs` | [`Window`]: a consumer's credit; [`InFlight`]: its deliveries in flight |
+//! | `message.rs`, `annotations.rs` | the encoding of messages and their annotations |
+//! | `routing/` | [`Exchange`]: matches messages against bindings |
+//! | `fixture.rs` | messages for tests |
 //!
 //! Invariant: the same commands in the same order give the same state on every replica and in every version.
 

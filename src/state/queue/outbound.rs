@@ -9,10 +9,10 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `letter.rs` | a message on its way, and a schedule of them |
-//! | `flow.rs` | flows, and the guards that take each of their messages once |
-//! | `epochs.rs` | the earlier exchanges and keys that letters were routed with |
-//! | `batch.rs` | what the leader reads, routes and sends |
+//! | `letter.rs` | a message that waits to be forwarded, and the schedule of such messages |
+//! | `flow.rs` | the ordered flow to one queue, and the guard that deduplicates its messages |
+//! | `epochs.rs` | earlier dead-letter exchanges and keys, which routed messages still use |
+//! | `batch.rs` | a batch of messages that the leader reads, routes and sends |
 
 pub(crate) mod batch;
 pub(crate) mod epochs;

@@ -8,23 +8,24 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `archive.rs` | [`Archive`]: the objects of one cluster, by what they are |
-//! | `archive/cluster.rs` | whose archive it is, and whether its destination writes over what is there |
-//! | `archive/gaps.rs` | the notes of gaps that no base ends yet |
-//! | `base.rs` | [`Base`]: the state of a shard at an index |
+//! | `archive.rs` | [`Archive`]: typed access to the objects of one cluster |
+//! | `archive/cluster.rs` | records which cluster owns the archive, and checks whether the destination overwrites objects |
+//! | `archive/gaps.rs` | markers for log gaps that no base has closed yet |
+//! | `archive/unlisted.rs` | finds a log part that a listing missed because it was written meanwhile |
+//! | `base.rs` | [`Base`]: a snapshot of a shard at a log index |
 //! | `backup.rs` | [`Backup`]: a base and an index for each shard |
-//! | `digest.rs` | [`StateDigest`]: by which a state is known again |
-//! | `log_part.rs` | [`LogPart`]: entries of a shard's log, one after the other |
-//! | `sealed.rs` | an object as it lies there: compressed, encrypted where there is a key, and checked |
-//! | `sealer.rs` | the one thread that makes such objects, and reads them |
-//! | `key.rs` | [`Key`]: what objects are encrypted with |
-//! | `destination.rs` | [`Destination`]: writes once, reads, lists; what went wrong, in words |
-//! | `store.rs` | how the library is set up for each kind of place |
-//! | `directory.rs` | no link below the root of a directory is followed |
-//! | `turns.rs` | calls to a directory take turns: one that hangs has few threads |
-//! | `place.rs` | [`Place`]: which store or directory |
-//! | `hindrances.rs` | a destination that is away, or slow for bases, for `cargo xtask simulate` |
-//! | `fuzz.rs` | any bytes as objects of an archive, for `cargo xtask fuzz` |
+//! | `digest.rs` | [`StateDigest`]: a digest that verifies a restored state |
+//! | `log_part.rs` | [`LogPart`]: consecutive entries of a shard's log |
+//! | `sealed.rs` | the stored format of an object: compression, optional encryption, integrity check |
+//! | `sealer.rs` | the one thread that encodes and decodes objects |
+//! | `key.rs` | [`Key`]: the encryption key |
+//! | `destination.rs` | [`Destination`]: writes objects once, reads and lists them, and explains errors |
+//! | `store.rs` | configures the object store library for each kind of location |
+//! | `directory.rs` | refuses to follow symbolic links below the root directory |
+//! | `turns.rs` | limits concurrent calls to a directory, so that a hung one blocks few threads |
+//! | `place.rs` | [`Place`]: the location of an archive: an object store or a directory |
+//! | `hindrances.rs` | fault injection for `cargo xtask simulate`: an unavailable destination, or slow bases |
+//! | `fuzz.rs` | fuzzes archive objects, for `cargo xtask fuzz` |
 //!
 //! Invariants: an object is written once, and never changed; what is read was written by an archive, under that name, and is
 //! whole, or it is refused with its name; where there is a key, it was written with that key; keys and passwords are in no

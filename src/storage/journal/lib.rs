@@ -16,34 +16,35 @@
 //! | file | what is in it |
 //! |---|---|
 //! | `journal.rs` | [`Journal`]: open, append, read, release, close |
+//! | `options.rs`, `error.rs` | the configuration; the errors of opening, appending and reading |
 //! | `record.rs` | [`Record`], its [`Payload`], its [`Position`], and its [`RecordHead`] |
-//! | `state.rs` | what appends, reads and the writer share under one lock: places, what waits, what is live |
-//! | `writer.rs` | the one thread that writes |
-//! | `waits.rs` | [`DiskWait`]: what that thread waits for, by which a disk that hangs is found |
-//! | `spares.rs` | the thread that allocates files ahead, and clears away dead segments |
-//! | `turns.rs` | [`Turns`]: the work of both, for a simulation that has no threads |
-//! | `recovery.rs` | what opening does: a torn tail is cut, other damage is refused |
-//! | `dead.rs` | [`FoundDead`]: records that opening found dead, counted by segment |
-//! | `beginning.rs` | says which is the oldest segment that must be there |
-//! | `segment.rs`, `scan.rs` | one segment's file, and how it is gone through |
-//! | `index.rs` | the heads of a sealed segment's records, so that opening need not read it |
-//! | `format.rs`, `layout.rs` | the bytes on disk, and the names of the files |
-//! | `verify.rs` | [`fn@verify`]: looks at a journal offline |
-//! | `relocate.rs` | [`fn@relocate`]: moves a journal away as it is; [`remove_spares`]: has it make room |
-//! | `disk.rs`, `system_disk.rs`, `read_only_disk.rs` | [`Disk`]: what is asked of a disk, the real one, and that one only read |
-//! | `watched_disk.rs` | [`WatchedDisk`]: a disk that notes its reads, by which one that hangs is found |
-//! | `statistics.rs` | what the journal has done, in figures |
-//! | `atomic_file.rs` | small files beside the journal that are replaced as a whole |
-//! | `fuzz.rs` | any bytes as the records of segments, for `cargo xtask fuzz` |
+//! | `state.rs` | the state that appends, reads and the writer share under one lock: positions, pending and live records |
+//! | `writer.rs` | the writer thread, which does the group commit |
+//! | `waits.rs` | [`DiskWait`]: the operation that the writer waits for, to detect a hung disk |
+//! | `spares.rs` | the segment pool: a thread that preallocates files and recycles dead segments |
+//! | `turns.rs` | [`Turns`]: runs the work of both threads step by step, for a simulation |
+//! | `recovery.rs` | crash recovery: truncates a torn tail, and refuses any other corruption |
+//! | `dead.rs` | [`FoundDead`]: the dead records found during recovery, counted by segment |
+//! | `beginning.rs` | the marker file that names the oldest required segment |
+//! | `segment.rs`, `scan.rs` | a segment file; scans its records |
+//! | `index.rs` | the index of a sealed segment's record headers, which saves a scan during recovery |
+//! | `format.rs`, `layout.rs` | the on-disk format, and the file names |
+//! | `verify.rs` | [`fn@verify`]: checks a journal offline |
+//! | `relocate.rs` | [`fn@relocate`]: moves a journal to another directory; [`remove_spares`]: frees disk space |
+//! | `disk.rs`, `system_disk.rs`, `read_only_disk.rs` | [`Disk`]: the disk trait, and its real and read-only implementations |
+//! | `watched_disk.rs` | [`WatchedDisk`]: tracks reads in flight, to detect a hung disk |
+//! | `statistics.rs` | the journal's statistics, for metrics |
+//! | `atomic_file.rs` | replaces small files beside the journal atomically |
+//! | `fuzz.rs` | fuzzes segment records, for `cargo xtask fuzz` |
 //!
 //! Invariants:
 //!
-//! - What was acknowledged is found when the journal is opened again, or opening fails.
-//! - A batch is written only when the one before is on disk; a segment is made only when all before it are.
-//! - Segments are deleted from the oldest on, without gaps: a record outlives all that was appended before it.
-//! - Before a segment is deleted, nothing on disk says any more that it must be there.
-//! - A sync that failed is never tried again: from then on every append is refused.
-//! - Nobody holds the lock while the disk works, and appends never wait for the disk.
+//! - Reopening the journal finds every acknowledged record, or fails.
+//! - A batch is written only after the previous one is on disk; a segment is created only after all earlier ones are.
+//! - Segments are deleted oldest first, without gaps: a record outlives all records that were appended before it.
+//! - A segment is deleted only after nothing on disk marks it as required.
+//! - A failed sync is never retried: every later append is refused.
+//! - No thread holds the lock during disk I/O, and appends never wait for the disk.
 
 pub mod atomic_file;
 mod beginning;

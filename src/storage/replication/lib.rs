@@ -10,35 +10,35 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `group.rs` | [`Group`]: one replica of one shard, and all that may be asked of it |
-//! | `group/view.rs`, `group/members.rs` | what it knows of its group; how the members are changed |
-//! | `group/requests.rs`, `group/upkeep.rs` | what other replicas ask of it; how its log is kept short |
-//! | `group/unanswered.rs` | how many of their requests openraft is given while it answers none |
-//! | `archived.rs`, `refill.rs` | what an archive takes of a replica, and what a new one is made of from it, or from a replica |
-//! | `left.rs` | what is left of a group that never has a majority again |
-//! | `machine.rs` | [`Machine`]: what is replicated; how entries reach it, how it is saved and restored |
-//! | `store.rs` | [`Store`]: the journal, opened and sorted by group; upkeep |
-//! | `cleaning.rs`, `rewriting.rs` | how many old segments are emptied, and how |
-//! | `log.rs`, `log_index.rs`, `kept.rs` | a group's log in the journal, and what the machine needs of it; where all that lies |
-//! | `log/storage.rs`, `log/moving.rs` | that log, as openraft reads and writes it, and what of it is written again |
-//! | `log/marks.rs`, `log/reading.rs` | its vote and its marks; how its entries are read while they may move |
-//! | `log/scrub.rs` | [`Scrub`]: its entries are read only to see that they are still there |
-//! | `snapshot.rs`, `incoming.rs`, `state.rs` | a machine's state as a file, and as it comes in from another replica; a piece of it in memory at a time |
-//! | `seal.rs` | what is remembered of a snapshot's file, by which it is checked as it is sent or archived |
-//! | `outgoing.rs` | snapshots that are on their way to other replicas, for which the log is kept |
-//! | `page_file.rs` | pages of long tables that nobody looks at, on the disk for as long as the process runs |
-//! | `damage.rs` | [`Damage`]: what the disk no longer has as it was written, and who is told |
-//! | `verify.rs` | [`verify_snapshots`]: looks at snapshots offline, and whether they reach their [`Logs`] |
+//! | `group.rs` | [`Group`]: one replica of one shard, and its API |
+//! | `group/view.rs`, `group/members.rs` | a replica's view of leader, voters and in-sync replicas; membership changes |
+//! | `group/requests.rs`, `group/upkeep.rs` | handles Raft requests from other replicas; triggers snapshots and purges the log |
+//! | `group/unanswered.rs` | limits the unanswered heartbeats and votes that are passed to openraft |
+//! | `archived.rs`, `refill.rs` | exports entries and state to an archive; builds a new replica from an archive or another replica |
+//! | `left.rs` | recovers the remaining data of a group that has lost its quorum for good |
+//! | `machine.rs` | [`Machine`]: the replicated state machine; applies entries, saves and restores it |
+//! | `store.rs` | [`Store`]: the open journal with its records sorted by group, and its maintenance |
+//! | `cleaning.rs`, `rewriting.rs` | compaction: chooses old segments, and rewrites their live records |
+//! | `log.rs`, `log_index.rs`, `kept.rs` | a group's Raft log in the journal; its index; purged entries that are still live |
+//! | `log/storage.rs`, `log/moving.rs` | openraft's log storage; moves entries during compaction |
+//! | `log/marks.rs`, `log/reading.rs` | the vote and the purge markers; reads entries that compaction may move meanwhile |
+//! | `log/scrub.rs` | [`Scrub`]: reads entries only to detect corruption |
+//! | `snapshot.rs`, `incoming.rs`, `state.rs` | snapshot files; receives a snapshot from another replica; streams a state in chunks |
+//! | `seal.rs` | remembers a snapshot's checksum, to verify the file while it is sent or archived |
+//! | `outgoing.rs` | tracks snapshots in flight to other replicas, and retains the log for them |
+//! | `page_file.rs` | a temporary file for the cold pages of long tables |
+//! | `damage.rs` | [`Damage`]: reports corrupt or missing data on disk |
+//! | `verify.rs` | [`verify_snapshots`]: checks snapshots offline, and that no gap separates them from their [`Logs`] |
 //! | `network.rs` | [`Transport`], and the messages between replicas |
-//! | `election.rs`, `runtime.rs` | the time that an election is left on slow disks; openraft's runtime, which allows for that |
-//! | `majority.rs` | how many are a majority |
-//! | `clock.rs` | [`Clock`]: the time that commands are stamped with |
-//! | `codec.rs` | entries, votes and messages as bytes: our own, versioned |
-//! | `disk_reader.rs` | [`DiskReader`]: threads that read much of the disk |
-//! | `task.rs`, `blocking.rs` | tasks and the time of day, as tokio has them or as a simulation does; work that waits for the disk |
-//! | `simulation/` | what a simulation puts in their place, and promises that are broken on purpose |
-//! | `types.rs` | names for openraft's types, which leave this crate nowhere |
-//! | `fuzz.rs` | any bytes as what replicas tell each other and keep, for `cargo xtask fuzz` |
+//! | `election.rs`, `runtime.rs` | election timeouts on slow disks; the openraft runtime that extends them |
+//! | `majority.rs` | the size of a quorum |
+//! | `clock.rs` | [`Clock`]: the timestamps of commands |
+//! | `codec.rs` | our own versioned encoding of entries, votes and messages |
+//! | `disk_reader.rs` | [`DiskReader`]: a thread pool for bulk disk reads |
+//! | `task.rs`, `blocking.rs` | tasks and wall-clock time, real or simulated; runs blocking disk I/O |
+//! | `simulation/` | simulated tasks and time, and deliberately injected bugs |
+//! | `types.rs` | aliases for openraft's types, which never leave this crate |
+//! | `fuzz.rs` | fuzzes Raft messages and stored data, for `cargo xtask fuzz` |
 //!
 //! Invariants: what is confirmed was synced by a majority; openraft's types reach neither disk nor wire; a group that
 //! once had a member set is never initialised again by this crate (see [`Group::initialize`]).

@@ -8,15 +8,16 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `serve.rs` | [`fn@serve`], [`serve_metrics`]: connections, their bounds, and the stop |
-//! | `router.rs` | [`fn@router`]: which call is answered by what |
-//! | `handlers.rs` | one function for each call |
-//! | `metrics.rs` | [`MetricsPort`], and where it is served |
-//! | `pages.rs` | pages of metrics that are not read yet, and their bound |
-//! | `guard.rs` | what stands before every call: the token and the time limit |
-//! | `token.rs` | [`Token`]: the secret, compared in constant time |
-//! | `json.rs` | bodies in and out |
-//! | `refused.rs` | an [`AdminError`](ferrymq_admin_api::AdminError) as an HTTP answer |
+//! | `serve.rs` | [`fn@serve`], [`serve_metrics`]: the HTTP servers, their connection limits and shutdown |
+//! | `router.rs` | [`fn@router`]: maps routes to handlers |
+//! | `handlers.rs` | one handler for each call |
+//! | `metrics.rs` | [`MetricsPort`], and the `/metrics` endpoint |
+//! | `pages.rs` | bounds the memory of metrics responses that clients have not read yet |
+//! | `guard.rs` | middleware for every call: token authentication and the timeout |
+//! | `token.rs` | [`Token`]: the bearer token, compared in constant time |
+//! | `json.rs` | JSON request and response bodies |
+//! | `refused.rs` | converts an [`AdminError`](ferrymq_admin_api::AdminError) to an HTTP response |
+//! | `fake.rs` | a fake node for tests |
 //!
 //! Invariants: of the admin API nothing but the two probes is answered without the token, and a body is read only after the token was
 //! checked; every request ends within [`REQUEST_LIMIT`]; connections, headers and bodies are bounded in number, size

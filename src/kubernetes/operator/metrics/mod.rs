@@ -2,8 +2,8 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `calls.rs` | [`Calls`]: a layer of the client, which counts what is asked of the API server |
-//! | `clusters.rs` | clusters as their statuses say, at each scrape |
+//! | `calls.rs` | [`Calls`]: a client layer that counts requests to the API server |
+//! | `clusters.rs` | per-cluster metrics, read from the statuses at each scrape |
 //!
 //! As many series as there are kinds, verbs and clusters: none of a `Topic` or a `User` alone.
 

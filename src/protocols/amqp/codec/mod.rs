@@ -2,11 +2,12 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `frame.rs` | cutting frames out of what was read; writing frames |
-//! | `method.rs` | every method of the protocol, as the definition has it |
-//! | `content.rs` | the content header and the walk over a message's properties |
+//! | `frame.rs` | splits the input into frames; writes frames |
+//! | `method.rs` | every method of the protocol, in the order of the specification |
+//! | `content.rs` | the content header, and parsing of message properties |
 //! | `table.rs` | field tables and their values |
-//! | `reader.rs`, `writer.rs` | the elementary types |
+//! | `reader.rs`, `writer.rs` | read and write the primitive types |
+//! | `error.rs` | decoding errors |
 //!
 //! Invariants: no input makes it panic; what it allocates is bounded by the bytes that it was given; tables deeper than
 //! [`MAX_DEPTH`] are refused.

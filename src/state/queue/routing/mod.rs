@@ -4,8 +4,8 @@
 //! |---|---|
 //! | `direct.rs` | those whose key equals the routing key |
 //! | `fanout.rs` | all |
-//! | `topic.rs` | those whose pattern takes the routing key |
-//! | `headers.rs` | those whose arguments agree with the headers |
+//! | `topic.rs` | those whose wildcard pattern matches the routing key |
+//! | `headers.rs` | those whose arguments match the headers |
 
 mod direct;
 mod fanout;

@@ -3,10 +3,10 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `process.rs` | [`Process`]: tasks that are stopped, killed and told the time together |
-//! | `opened.rs` | [`Opened`]: which replicas were opened, for who looks on |
-//! | `members.rs` | [`ChangeOfVoters`]: whose voters are about to be replaced, for who looks on |
-//! | `flaw.rs` | [`Flaw`]: promises that are broken on purpose, to prove that a simulation notices |
+//! | `process.rs` | [`Process`]: a simulated process, whose tasks share a clock and are stopped or killed together |
+//! | `opened.rs` | [`Opened`]: tells an observer which replicas were opened |
+//! | `members.rs` | [`ChangeOfVoters`]: tells an observer which groups are about to change their voters |
+//! | `flaw.rs` | [`Flaw`]: deliberately injected bugs, which prove that a simulation detects them |
 
 mod flaw;
 mod members;

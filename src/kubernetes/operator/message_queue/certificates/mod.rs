@@ -10,10 +10,10 @@
 //!
 //! | file | what is in it |
 //! |---|---|
-//! | `there.rs` | what there is of a pair, as it was read |
-//! | `decide.rs` | what is to be made, and which authorities are trusted meanwhile |
-//! | `make.rs` | makes it |
-//! | `judge.rs` | what the condition says |
+//! | `there.rs` | the observed state of a CA and its certificate |
+//! | `decide.rs` | decides what to issue or renew, and which CAs are trusted meanwhile |
+//! | `make.rs` | generates the keys and certificates |
+//! | `judge.rs` | computes the status condition for certificates |
 //!
 //! A new authority is trusted before anything is signed by it, and an old one for a while after nothing is: a broker that
 //! has read its files meets one that has not, and both take each other's certificate.
