@@ -116,6 +116,33 @@ async fn a_get_waits_for_the_dead_letter_of_what_its_session_has_just_rejected()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejections_are_dead_lettered_though_their_queue_goes_with_its_consumer_or_session_at_once() {
+    in_time(async {
+        let cluster = Cluster::of(3).await;
+        cluster.all_healthy().await;
+        for (round, exclusive) in [false, false, true, true, true].into_iter().enumerate() {
+            let (mut client, work, dead) = (cluster.client(0).await, format!("work{round}"), format!("dead{round}"));
+            let temporary = QueueDeclaration { auto_delete: !exclusive, exclusive, ..dying_into(&work, &dead) };
+            for declaration in [temporary, queue(&dead)] {
+                client.session.declare_queue(declaration).await.unwrap();
+            }
+            client.fill(&work, 0..20).await;
+            if !exclusive {
+                client = cluster.client((leader_of(&cluster, &work).await + 1) % 3).await;
+            }
+            client.consume(&work, 0).await;
+            // These are more requests than an outbox sends at a time.
+            for delivery in client.receive(20).await {
+                client.session.settle(&[delivery.id], Settlement::Discard);
+            }
+            drop(client);
+            assert_gets(&cluster, &dead, numbers(0..20)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letters_that_nobody_takes_are_dropped_and_counted_unless_they_are_to_be_kept() {
     in_time(async {
         let cluster = Cluster::of(1).await;
