@@ -14,3 +14,6 @@ pub(crate) const TO_READ: Duration = Duration::from_millis(1500);
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 /// How long an empty `basic.get` waits for the dead letters of its own session.
 pub(crate) const FOR_DEAD_LETTERS: Duration = Duration::from_millis(500);
+/// How long the deletion of a queue waits for the settlements of other nodes, and before that for its turn to ask them. Both
+/// together are less than an attempt.
+pub(crate) const TO_FLUSH: Duration = Duration::from_secs(2);

@@ -86,6 +86,8 @@ pub(crate) enum Call {
     AwaitDeadLetters { shard: u32, queue: QueueId },
     /// How many messages would be lost with a shard that you lead, by all that is committed now? From level 9 on.
     Remaining { shard: u32 },
+    /// Answer when all that you have put into this shard has taken effect, or after a short wait. From level 9 on.
+    Flush { shard: u32 },
 }
 
 impl Call {

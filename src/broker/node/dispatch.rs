@@ -13,7 +13,7 @@ use crate::{
     lifecycle::Remains,
     link::{ANOTHER_TOKEN, Call, Hello, Notice, Receive, Reply, Shortage, Tell, decode, encode},
     metadata::{CATALOGUE_GROUP, CatalogueClient},
-    timeouts::{ATTEMPT, PATIENCE},
+    timeouts::{ATTEMPT, PATIENCE, TO_FLUSH},
 };
 
 impl Receive for Parts {
@@ -280,6 +280,10 @@ impl Parts {
             }
             Call::Remaining { shard } => {
                 self.replicas.remaining_here(shard).await.map_or(Reply::NotLeader, Reply::Remaining)
+            }
+            Call::Flush { shard } => {
+                let _ = timeout(TO_FLUSH, self.shards.until_taken_effect(shard)).await;
+                Reply::Done
             }
             Call::Linked => Reply::Linked {
                 nodes: self.lifecycle.linked_to_lead(),

@@ -3,14 +3,19 @@
 use std::sync::Arc;
 
 use ferrymq_queue::{DeleteIf, QueueId};
+use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::{Closing, Replica, Replicas};
 use crate::{
     gateway::{Deletion, Only, done},
+    link::Call,
     metadata::QueueLocation,
-    timeouts::PATIENCE,
+    timeouts::{PATIENCE, TO_FLUSH},
 };
+
+/// Deletions that wait for the settlements of other nodes at a time.
+pub(super) const FLUSHES_AT_ONCE: usize = 128;
 
 impl Replicas {
     /// Deletes a queue in its shard, where this node leads that.
@@ -23,6 +28,7 @@ impl Replicas {
                 return Some(refusal);
             }
         }
+        self.await_rejections(shard, queue).await;
         replica.prove_majority().await?;
         let (term, messages) = match replica.group.machine().close(queue, only)? {
             Closing::InUse => return Some(Deletion::InUse),
@@ -47,6 +53,7 @@ impl Replicas {
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
             tokio::time::sleep(std::time::Duration::from_millis(30)).await;
         }
+        self.await_rejections(shard, queue).await;
         let (waiter, told) = done();
         self.shards.put(shard, Some(waiter), |commands| {
             commands.delete_if(queue, DeleteIf { empty: false, term: Some(term) })
@@ -58,6 +65,20 @@ impl Replicas {
         {
             tracing::debug!(queue = place.name, %error, "a queue that went with its last consumer is not forgotten yet");
         }
+    }
+
+    /// Waits for the rejections that other nodes still have in their outboxes, which would make no dead letters behind a deletion.
+    /// Those of this node are ahead of it in the same outbox.
+    async fn await_rejections(&self, shard: u32, queue: QueueId) {
+        let Some(replica) = self.get(shard) else { return };
+        let mut nodes = replica.group.machine().nodes_that_may_dead_letter(queue);
+        nodes.remove(&self.local.id());
+        if nodes.is_empty() {
+            return;
+        }
+        let Ok(Ok(_turn)) = timeout(TO_FLUSH, self.flushes.acquire()).await else { return };
+        let calls = nodes.into_iter().map(|node| self.peers.call(node, Call::Flush { shard }, TO_FLUSH));
+        join_all(calls).await;
     }
 
     /// Lets the catalogue forget queues that are gone in a shard: their deletion was interrupted. One round at a time.

@@ -7,7 +7,7 @@ use std::{
 
 use ferrymq_replication::DiskReader;
 
-use super::{Replica, forwarding::Forwarding, log_answers::LogAnswers};
+use super::{Replica, deletion::FLUSHES_AT_ONCE, forwarding::Forwarding, log_answers::LogAnswers};
 use crate::{gateway::ShardClient, link::Peers, local::LocalNode, metadata::CatalogueClient};
 
 /// The replicas of shards on this node, and what it does for those that it leads.
@@ -20,6 +20,8 @@ pub(crate) struct Replicas {
     /// Shards that are not open here, and whose members have lately taken this node for one of them.
     pub(crate) counted_in: Mutex<BTreeSet<u32>>,
     pub(super) forwarding: Forwarding,
+    /// Bounds the deletions that wait for other nodes: their calls must not take all requests of a link.
+    pub(super) flushes: tokio::sync::Semaphore,
     pub(crate) reader: DiskReader,
     pub(super) log_answers: LogAnswers,
     scrubbed: Mutex<ScrubFigures>,
@@ -54,6 +56,7 @@ impl Replicas {
             open: RwLock::default(),
             counted_in: Mutex::default(),
             forwarding: Forwarding::new(),
+            flushes: tokio::sync::Semaphore::new(FLUSHES_AT_ONCE),
             reader,
             log_answers: LogAnswers::default(),
             scrubbed: Mutex::default(),

@@ -1,6 +1,6 @@
 //! What the leader's tasks and other nodes ask of a shard about its queues with rules.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use ferrymq_queue::{ConsumerKey, Queue, QueueId};
 use ferrymq_replication::NodeId;
@@ -72,6 +72,15 @@ impl ShardState {
             lead.rules.used(id);
             self.dispatch(id);
         }
+    }
+
+    /// Returns the nodes that hold messages of a queue with a dead-letter exchange, or have yet to tell this leader whether they do.
+    pub(in crate::shard) fn nodes_that_may_dead_letter(&self, id: QueueId) -> BTreeSet<NodeId> {
+        let config = self.machine.queue(id).and_then(Queue::config);
+        let has_exchange = config.is_some_and(|it| it.attributes.dead_letter_exchange.is_some());
+        let Some(lead) = self.lead.as_ref().filter(|_| has_exchange) else { return BTreeSet::new() };
+        let holds = |node: &NodeId| lead.dispatchers.get(&id).is_some_and(|it| it.held_on(*node).next().is_some());
+        lead.nodes.iter().copied().filter(holds).chain(lead.awaited.iter().copied()).collect()
     }
 
     /// Notes which consumers of a node were the active ones under earlier leaders.
