@@ -3,7 +3,8 @@
 use ferrymq_amqp::{
     Settings,
     codec::{
-        BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method, TxCommit, TxSelect,
+        BasicCancel, BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method,
+        QueueDeclare, TxCommit, TxSelect,
     },
 };
 use ferrymq_core::Refusal;
@@ -88,4 +89,20 @@ async fn nothing_fails_because_a_queue_refuses_a_commit() {
     client.send(1, TxCommit {}).await;
     assert_eq!(client.channel_closed(1).await.0, 406);
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_counts_before_its_queue_goes_with_the_consumer() {
+    let cancel = BasicCancel { consumer_tag: "c".into(), nowait: false };
+    for end in [Method::from(cancel), ChannelClose::default().into()] {
+        let broker = FakeBroker::new();
+        let mut client = Client::with_channel(&broker).await;
+        client.ask(1, QueueDeclare { queue: "q".into(), auto_delete: true, ..Default::default() }).await;
+        client.publish(1, "q", b"m").await;
+        client.consume(1, "q", "c").await;
+        client.delivered(1).await;
+        client.send(1, BasicReject { delivery_tag: 1, requeue: true }).await;
+        client.ask(1, end).await;
+        assert_eq!(broker.failures(), [0]);
+    }
 }
