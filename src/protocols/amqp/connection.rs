@@ -170,6 +170,13 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
         self.settling.tell(|ids, how| session.settle(ids, how));
     }
 
+    /// Passes on pending rejections before a consumer is cancelled: its queue may go with it, and would not dead-letter them.
+    pub(crate) fn settle_rejections(&mut self) {
+        if matches!(self.settling.how, Settlement::Discard | Settlement::Fail) {
+            self.settle_now();
+        }
+    }
+
     /// Carries out a request of a channel, and then does what is to be done with its answer: now, or when it comes.
     pub(crate) fn ask<R: Send + 'a>(
         &mut self,

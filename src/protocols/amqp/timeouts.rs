@@ -110,6 +110,7 @@ impl<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'a, S, T> {
 
     /// Cancels consumers, and requeues all that they have.
     fn cancel_timed_out(&mut self, number: u16, late: &BTreeSet<ConsumerId>) {
+        self.settle_rejections();
         let Some(channel) = self.channels.get(number) else { return };
         let mut back = channel.unsettled.revoke(|consumer| late.contains(&consumer));
         let revoked = back.len();

@@ -31,6 +31,7 @@ pub(crate) async fn run<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     if let Some(gone) = connection.channel(number)?.remove_consumer(consumer) {
         connection.unread.orphan(consumer, &gone.room);
     }
+    connection.settle_rejections();
     connection.give_back_held(number, consumer);
     connection.ask(number, connection.session.cancel(consumer), answer).await
 }

@@ -126,6 +126,7 @@ fn let_go<'a, S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     mut channels: Vec<Box<Channel>>,
     is_forced: bool,
 ) -> impl Future<Output = ()> + Send + use<'a, S, T> {
+    connection.settle_rejections();
     let (session, mut cancels) = (connection.session, Vec::new());
     for channel in &mut channels {
         session.close_channel();
