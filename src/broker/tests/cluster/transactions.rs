@@ -92,6 +92,25 @@ async fn a_transaction_that_does_not_commit_changes_nothing_and_requeues_its_del
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_delivery_whose_transaction_names_a_missing_exchange_reaches_its_delivery_limit() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let client = cluster.client(0).await;
+        let mut limited = queue("a");
+        limited.attributes.delivery_limit = Some(1);
+        client.session.declare_queue(limited).await.unwrap();
+        client.session.commit(moving(&[], &["a"])).await.unwrap();
+        for left in [1, 0] {
+            let mut transaction = moving(&take(&client, "a").await, &["b"]);
+            transaction.publishes[0].0.exchange = ExchangeName::new("missing").unwrap();
+            assert!(matches!(client.session.commit(transaction).await, Err(Refusal::NotFound { .. })));
+            assert_eq!(client.messages("a").await.unwrap(), left);
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_stay_whole_when_a_broker_is_lost_that_owns_some_and_leads_a_shard() {
     const TOKENS: usize = 200;
     in_time(async {

@@ -3,7 +3,7 @@
 use ferrymq_amqp::{
     Settings,
     codec::{
-        BasicCancel, BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method,
+        BasicAck, BasicCancel, BasicNack, BasicQos, BasicRecover, BasicReject, ChannelClose, ConnectionClose, Method,
         QueueDeclare, TxCommit, TxSelect,
     },
 };
@@ -105,4 +105,46 @@ async fn a_rejection_counts_before_its_queue_goes_with_the_consumer() {
         client.ask(1, end).await;
         assert_eq!(broker.failures(), [0]);
     }
+}
+
+/// Returns a client that holds both messages of `q`, and has a publish in its open transaction.
+async fn with_prefetched(broker: &FakeBroker) -> Client {
+    let mut client = Client::with_channel(broker).await;
+    client.declare(1, "q").await;
+    client.publish(1, "q", b"1").await;
+    client.publish(1, "q", b"2").await;
+    client.consume(1, "q", "c").await;
+    client.delivered(1).await;
+    client.delivered(1).await;
+    client.ask(1, TxSelect {}).await;
+    client.publish(1, "out", b"m").await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prefetched_message_does_not_fail_for_a_forbidden_commit_that_settles_another() {
+    for settles in [true, false] {
+        let broker = FakeBroker::new();
+        let mut client = with_prefetched(&broker).await;
+        broker.refuse_commits(Refusal::Forbidden { reason: "an internal exchange".into() });
+        if settles {
+            client.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+        }
+        client.send(1, TxCommit {}).await;
+        assert_eq!(client.channel_closed(1).await.0, 403);
+        assert_eq!((broker.failures().contains(&1), broker.depth("q")), (!settles, Some((2, 0))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_a_client_gives_up_a_commit_that_waits() {
+    let broker = FakeBroker::new();
+    let mut client = with_prefetched(&broker).await;
+    broker.block("low on disk");
+    client.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+    client.send(1, TxCommit {}).await;
+    assert!(matches!(client.method(0).await, Method::ConnectionBlocked(_)));
+    drop(client.socket);
+    client.server.await.unwrap();
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
 }
