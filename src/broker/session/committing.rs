@@ -57,7 +57,12 @@ impl Session {
             if !publishes.is_empty() {
                 self.node.shards.until_not_blocked().await;
             }
-            let (plan, committed, _place) = self.plan(publishes, &deliveries, &gone).await?;
+            let planned = self.plan(publishes, &deliveries, &gone).await;
+            // A message whose handling names such an exchange would come first again, and hold up its queue for ever.
+            if matches!(planned, Err(Refusal::NotFound { .. } | Refusal::Forbidden { .. })) {
+                deliveries.fail(self.node.local.id());
+            }
+            let (plan, committed, _place) = planned?;
             self.node.shards.until_room(plan.published_to().into_iter()).await;
             deliveries = match self.node.transactions.attempt(plan, deliveries).await {
                 Ok(()) => return Ok(committed),

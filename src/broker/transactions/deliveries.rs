@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 
 use ferrymq_core::{DeliveryId, Settlement};
 use ferrymq_queue::{QueueId, Settle, Unsettled};
+use ferrymq_replication::NodeId;
 
-use crate::gateway::{SETTLED_TOGETHER, ShardClient};
+use crate::gateway::{SETTLED_TOGETHER, ShardClient, Waiter};
 
 /// Deliveries that a transaction has taken over from their session, whose end no longer requeues them. Dropping this does.
 ///
@@ -51,6 +52,18 @@ impl Deliveries {
         self.held.iter().flat_map(|(&(shard, queue), all)| {
             all.iter().map(move |&(held, settlement)| (shard, Settle { queue, held, settlement }))
         })
+    }
+
+    /// Requeues them from this node, and counts that against their delivery limit.
+    pub(crate) fn fail(&mut self, node: NodeId) {
+        for ((shard, queue), all) in mem::take(&mut self.held) {
+            self.shards.configure_before_settling((shard, queue), Settlement::Fail);
+            self.shards.counters().add(Settlement::Fail.into(), all.len() as u64);
+            for held in batches(&all) {
+                let waiter = Waiter::Settled { queue, messages: held.clone() };
+                self.shards.put(shard, Some(waiter), |commands| commands.fail(queue, node, &held, None));
+            }
+        }
     }
 
     /// Ends their holds, as the transaction has taken effect.

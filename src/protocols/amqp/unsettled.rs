@@ -65,7 +65,7 @@ pub(crate) struct Unsettled {
     committing: usize,
     /// The highest tag that a consumer timeout took back.
     revoked_up_to: u64,
-    /// The channel is being closed for a reason that does not count against the delivery limit.
+    /// If the channel ends now, that does not count against the delivery limit.
     pub(crate) is_excused: bool,
 }
 

@@ -51,6 +51,8 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
     let channel = connection.channel(number)?;
     let OpenTransaction { publishes, mandatory, memory, .. } = take(channel)?;
     let mut settlements = channel.unsettled.begin_commit();
+    // Until the answer: a client that gives up meanwhile was kept waiting by the broker.
+    channel.unsettled.is_excused = true;
     // These change nothing in their logs, and only give credit to their readers.
     for (id, settlement) in settlements.extract_if(.., |(id, _)| id.reader.is_some()) {
         connection.settle_later(settlement, |ids| ids.push(id));
@@ -61,7 +63,9 @@ pub(crate) async fn commit<S: Session, T: AsyncRead + AsyncWrite + Unpin>(
         channel.publishing = false;
         let settled = channel.unsettled.end_commit();
         // A worker tries again for as long as a queue is full, which must not use up the attempts of all that it has prefetched.
-        channel.unsettled.is_excused = matches!(committed, Err(Refusal::Precondition { .. }));
+        // Other refusals count against the deliveries of the transaction alone, if it has any.
+        channel.unsettled.is_excused =
+            committed.as_ref().is_err_and(|refusal| settled > 0 || matches!(refusal, Refusal::Precondition { .. }));
         let Committed { unroutable } = committed.map_err(not_committed)?;
         for (_, message) in mandatory.into_iter().filter(|(position, _)| unroutable.binary_search(position).is_ok()) {
             basic_publish::return_unroutable(connection, number, message);
