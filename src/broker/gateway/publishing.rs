@@ -180,7 +180,20 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::node::fixture::{catalogue_of, form_with_queue, message, node};
+    use crate::node::fixture::{catalogue_of, form_with_queue, message, message_with_alternate, node};
+
+    #[tokio::test]
+    async fn a_message_that_missed_its_queue_takes_the_alternate_exchange_before_the_catalogue_knows() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        let (queue, virtual_host) = (form_with_queue(&node, None).id, VirtualHostName::root());
+        let message = message_with_alternate(&node);
+        let publisher = Arc::new(Publisher { virtual_host, events: Weak::new(), room: Semaphore::new(0) });
+        let several = Several::new(vec![queue], publisher, None, 0, None);
+        let found = node.shards.destinations_now(&several, &HashSet::from([queue]), &message).await.unwrap();
+        let rest = node.catalogue.read(|catalogue| catalogue.queue("/", "rest").unwrap().id).unwrap();
+        assert_eq!(found.queues.iter().map(|(queue, _)| queue.get()).collect::<Vec<_>>(), [rest]);
+    }
 
     #[tokio::test]
     async fn a_message_that_missed_its_queue_is_not_routed_in_a_new_virtual_host_of_the_same_name() {

@@ -14,9 +14,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use ferrymq_catalogue::{Command, NodeRecord, Owner, UserRecord};
+use ferrymq_catalogue::{BindingRecord, Command, ExchangeArguments, ExchangeRecord, NodeRecord, Owner, UserRecord};
 use ferrymq_core::{
-    ConsumerId, EventReceiver, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName, events,
+    ConsumerId, EventReceiver, ExchangeKind, ExchangeName, Identity, Message, Properties, RoutingKey, VirtualHostName,
+    events,
 };
 use ferrymq_journal::Options;
 use ferrymq_queue::{Effects, EntryMetadata, Request, ShardMachine, encode_request};
@@ -306,4 +307,28 @@ pub(crate) fn message() -> Message {
         body: Bytes::from_static(b"m"),
         annotations: None,
     }
+}
+
+/// Binds the queue `q` to an exchange whose alternate leads to a new queue `rest`. Returns a message for that exchange.
+pub(crate) fn message_with_alternate(node: &Parts) -> Message {
+    let apply = |command| node.catalogue.replica.get().unwrap().group.machine().catalogue.apply(command);
+    apply(Command::DeclareExchangeWithArguments {
+        virtual_host: "/".into(),
+        name: "e".into(),
+        exchange: ExchangeRecord { kind: ExchangeKind::Direct, durable: true, auto_delete: false, internal: false },
+        arguments: ExchangeArguments { alternate: Some("amq.fanout".into()), delayed: false },
+    });
+    apply(Command::DeclareQueue {
+        virtual_host: "/".into(),
+        name: "rest".into(),
+        durable: true,
+        auto_delete: false,
+        exclusive: None,
+        mirrors: None,
+    });
+    for (exchange, queue) in [("e", "q"), ("amq.fanout", "rest")] {
+        let binding = BindingRecord { exchange: exchange.into(), queue: queue.into(), key: "q".into() };
+        apply(Command::Bind { virtual_host: "/".into(), binding });
+    }
+    Message { exchange: ExchangeName::new("e").unwrap(), ..message() }
 }

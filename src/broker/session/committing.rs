@@ -148,3 +148,25 @@ impl Session {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::Ordering;
+
+    use super::*;
+    use crate::node::fixture::{catalogue_of, form_with_queue, message_with_alternate, node, session_at};
+
+    #[tokio::test]
+    async fn a_transaction_whose_queue_is_gone_takes_the_alternate_exchange_before_the_catalogue_knows() {
+        let node = node().await;
+        catalogue_of(&node).await;
+        let gone = BTreeSet::from([form_with_queue(&node, None).id]);
+        let (publishes, session) = ([(message_with_alternate(&node), None)], session_at(&node));
+        // The session counts as caught up, as this catalogue has no leader to ask.
+        session.heard.store(1, Ordering::Release);
+        session.learnt.store(1, Ordering::Release);
+        let deliveries = Deliveries::take(&session.node.shards, session.number, &[]);
+        let (_, committed, _) = session.plan(&publishes, &deliveries, &gone).await.unwrap();
+        assert!(committed.unroutable.is_empty());
+    }
+}
