@@ -27,6 +27,7 @@ mod routing;
 mod rules;
 
 use std::{
+    collections::BTreeSet,
     num::NonZeroU16,
     sync::{
         Arc,
@@ -68,6 +69,8 @@ use crate::{
 const ROOM: u32 = 8 << 20;
 /// What a message counts beyond its own bytes.
 const OVERHEAD: usize = 64;
+/// No shard has reported a deleted queue yet when a message is first routed.
+static NONE_GONE: BTreeSet<QueueId> = BTreeSet::new();
 
 /// A client's session on one virtual host.
 pub struct Session {
@@ -213,13 +216,14 @@ impl Session {
         &self,
         message: &Message,
         partition: Option<u32>,
+        gone: &BTreeSet<QueueId>,
         has_waited: bool,
     ) -> Result<Destinations, Refusal> {
         if has_waited {
             // A disk may have filled meanwhile.
             self.node.shards.until_not_blocked().await;
         }
-        self.destinations(message, partition).await
+        self.destinations(message, partition, gone).await
     }
 
     fn count_published(&self, message: &Message) {
@@ -360,7 +364,7 @@ impl SessionPort for Session {
         // Behind that: what had the room before may have filled a disk.
         self.node.shards.until_not_blocked().await;
         // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
-        let route = |has_waited| self.queues_for(&message, partition, has_waited);
+        let route = |has_waited| self.queues_for(&message, partition, &NONE_GONE, has_waited);
         let (to, _place) = self.lists.keep(route, capacity).await?;
         self.count_published(&message);
         if is_reply(&message) {

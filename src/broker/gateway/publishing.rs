@@ -161,6 +161,7 @@ impl ShardClient {
             Routing::Plain(Routed::NoExchange | Routed::Internal) => Some(Destinations::default()),
             Routing::Walk(mut walk) => {
                 walk.set_stored_in(went_to);
+                walk.set_gone(gone.iter().copied().collect());
                 finish_walk(&self.catalogue, walk).await.ok()
             }
         };

@@ -93,7 +93,7 @@ impl Session {
         let (mut committed, mut place) = (Committed::default(), None);
         for (position, (message, partition)) in publishes.iter().enumerate() {
             consume_budget().await;
-            let route = |has_waited: bool| self.queues_for(message, *partition, has_waited);
+            let route = |has_waited: bool| self.queues_for(message, *partition, gone, has_waited);
             let found = self.lists.keep_together(&mut place, route, capacity).await?;
             let target = |is_delayed| move |(queue, shard)| (shard, Target { queue, is_delayed });
             let all = found.queues.into_iter().map(target(false)).chain(found.delayed.into_iter().map(target(true)));

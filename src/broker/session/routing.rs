@@ -1,9 +1,10 @@
 //! Finds the destinations of a message by this node's copy of the catalogue, which may be behind.
 
-use std::sync::atomic::Ordering;
+use std::{collections::BTreeSet, sync::atomic::Ordering};
 
 use ferrymq_catalogue::{Destinations, Routed, Routing, rights::Permission};
 use ferrymq_core::{Kind, Message, Refusal};
+use ferrymq_queue::QueueId;
 use tokio::task::yield_now;
 
 use super::{Session, replies::is_reply};
@@ -14,7 +15,7 @@ use crate::{
 
 impl Session {
     /// Checks that the user may publish a message, and returns where it goes. Both lists are empty if it is unroutable,
-    /// or a direct reply without copies.
+    /// or a direct reply without copies. Queues that are `gone` in their shards do not keep it from an alternate exchange.
     ///
     /// The node catches up before it concludes anything from a binding, queue or exchange that it lacks. It also does so for a
     /// delayed message: the queue of a deleted exchange stays in its shard for a while, and would confirm the message.
@@ -22,8 +23,9 @@ impl Session {
         &self,
         message: &Message,
         partition: Option<u32>,
+        gone: &BTreeSet<QueueId>,
     ) -> Result<Destinations, Refusal> {
-        match self.route(message, partition).await {
+        match self.route(message, partition, gone).await {
             Ok((found, has_missed)) if !has_missed && !found.queues.is_empty() && found.delayed.is_empty() => {
                 return Ok(found);
             }
@@ -33,7 +35,7 @@ impl Session {
         }
         self.learn().await?;
         self.require_built_in(&message.exchange).await?;
-        Ok(self.route(message, partition).await?.0)
+        Ok(self.route(message, partition, gone).await?.0)
     }
 
     /// Catches up, where this node has not since it heard of the client: many messages that nobody wants come together.
@@ -52,7 +54,12 @@ impl Session {
     }
 
     /// Returns the destinations as far as this node knows, and whether the walk has missed something.
-    async fn route(&self, message: &Message, partition: Option<u32>) -> Result<(Destinations, bool), Refusal> {
+    async fn route(
+        &self,
+        message: &Message,
+        partition: Option<u32>,
+        gone: &BTreeSet<QueueId>,
+    ) -> Result<(Destinations, bool), Refusal> {
         let (host, reader) = (self.host.as_str(), self.node.local.settings.header_reader);
         let (routing, users) = self.node.catalogue.read(|catalogue| {
             (catalogue.route_message(host, message, partition, &self.turn, reader), catalogue.users_version())
@@ -62,8 +69,11 @@ impl Session {
         }
         let routed = match routing {
             Routing::Plain(routed) => routed,
-            // Boxed, so that the future of a plain publish does not grow.
-            Routing::Walk(walk) => return Box::pin(finish_walk_with_misses(&self.node.catalogue, walk)).await,
+            Routing::Walk(mut walk) => {
+                walk.set_gone(gone.clone());
+                // Boxed, so that the future of a plain publish does not grow.
+                return Box::pin(finish_walk_with_misses(&self.node.catalogue, walk)).await;
+            }
         };
         let names = || (message.exchange.to_string(), self.host.to_string());
         match routed {

@@ -73,6 +73,7 @@ pub struct Walk {
     partition: Option<u32>,
     turn: u32,
     stored_in: HashSet<QueueId>,
+    gone: BTreeSet<QueueId>,
     seen: BTreeSet<Arc<str>>,
     to_look_up: Vec<Arc<str>>,
     /// Keys that the default exchange has yet to look up.
@@ -199,6 +200,7 @@ impl Walk {
             partition: None,
             turn,
             stored_in: HashSet::new(),
+            gone: BTreeSet::new(),
             seen: BTreeSet::new(),
             to_look_up: Vec::new(),
             queue_names: Vec::new(),
@@ -213,6 +215,12 @@ impl Walk {
     /// Names the queues that have a message which is routed again. A topic that has it in one partition gets it in no other.
     pub fn set_stored_in(&mut self, queues: HashSet<QueueId>) {
         self.stored_in = queues;
+    }
+
+    /// Names queues that their shards have deleted, and that the catalogue may still have. They do not keep the message from an
+    /// alternate exchange.
+    pub fn set_gone(&mut self, queues: BTreeSet<QueueId>) {
+        self.gone = queues;
     }
 
     /// Returns whether it took an alternate exchange, or found no queue of a name. A newer copy of the catalogue may have the
@@ -258,8 +266,10 @@ impl Walk {
         Some(hops)
     }
 
-    fn follow(&mut self, visit: Visit, hops: BTreeSet<Hop>) {
-        let Visit { queues, partitions, alternate, .. } = visit;
+    fn follow(&mut self, visit: Visit, mut hops: BTreeSet<Hop>) {
+        let Visit { mut queues, partitions, alternate, .. } = visit;
+        hops.retain(|hop| !matches!(hop, Hop::Queue((queue, _)) if self.gone.contains(queue)));
+        queues.one = queues.one.filter(|(queue, _)| !self.gone.contains(queue));
         if let Some(alternate) = alternate.filter(|_| hops.is_empty() && queues.one.is_none()) {
             self.has_missed = true;
             self.reach(alternate);
