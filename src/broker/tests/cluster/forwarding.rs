@@ -5,7 +5,7 @@ use std::ops::Range;
 use ferrymq_broker::{PlacementRefusal, RestoreOrder, RestoreTarget, Statistics, TopicRefusal};
 use ferrymq_core::{
     Annotations, BindingDeclaration, DeadLetterStrategy, DeathReason, ExchangeDeclaration, ExchangeKind,
-    LogDeclaration, Overflow, QueueAttributes,
+    LogDeclaration, Overflow, QueueAttributes, Transaction,
 };
 use ferrymq_testkit::SimulatedDisk;
 use tokio::time::Instant;
@@ -57,18 +57,22 @@ async fn reject(client: &Client, name: &str, messages: usize) {
     }
 }
 
-/// Declares the delayed fanout exchange `later`, and binds these queues to it.
-async fn declare_later(client: &Client, queues: &[&str]) {
-    let source = ExchangeName::new("later").unwrap();
-    let exchange = ExchangeDeclaration {
-        name: source.clone(),
+fn fanout(name: &ExchangeName) -> ExchangeDeclaration {
+    ExchangeDeclaration {
+        name: name.clone(),
         kind: ExchangeKind::Fanout,
         durable: true,
         auto_delete: false,
         internal: false,
         alternate: None,
-        delayed: true,
-    };
+        delayed: false,
+    }
+}
+
+/// Declares the delayed fanout exchange `later`, and binds these queues to it.
+async fn declare_later(client: &Client, queues: &[&str]) {
+    let source = ExchangeName::new("later").unwrap();
+    let exchange = ExchangeDeclaration { delayed: true, ..fanout(&source) };
     client.session.declare_exchange(exchange).await.unwrap();
     for name in queues {
         let (queue, routing_key) = (queue(name).name, RoutingKey::new("k").unwrap());
@@ -137,6 +141,46 @@ async fn rejections_are_dead_lettered_though_their_queue_goes_with_its_consumer_
             }
             drop(client);
             assert_gets(&cluster, &dead, numbers(0..20)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dead_letter_arrives_before_its_session_removes_its_route_or_target() {
+    in_time(async {
+        let cluster = Cluster::of(1).await;
+        let removals = ["unbind", "exchange", "source and exchange", "if-empty", "purge"];
+        for (round, (removal, commits)) in removals.into_iter().flat_map(|it| [(it, false), (it, true)]).enumerate() {
+            let (mut client, name) = (cluster.client(0).await, format!("dead{round}"));
+            let (mut work, dead) = (dying_into(&format!("work{round}"), "k"), queue(&name).name);
+            work.attributes.dead_letter_exchange = Some(name.clone());
+            let (source, routing_key) = (ExchangeName::new(name.as_str()).unwrap(), RoutingKey::new("k").unwrap());
+            let binding = BindingDeclaration { source, queue: dead.clone(), routing_key, arguments: <_>::default() };
+            client.session.declare_exchange(fanout(&binding.source)).await.unwrap();
+            client.declare(&name).await;
+            client.session.bind(binding.clone()).await.unwrap();
+            let work = client.session.declare_queue(work).await.unwrap().name;
+            client.fill(work.as_str(), 0..1).await;
+
+            let session = &client.session;
+            let id = session.get(&work).await.unwrap().unwrap().delivery.id;
+            if commits {
+                let settlements = vec![(id, Settlement::Discard)];
+                session.commit(Transaction { publishes: Vec::new(), settlements }).await.unwrap();
+            } else {
+                session.settle(&[id], Settlement::Discard);
+            }
+            if removal == "source and exchange" {
+                session.delete_queue(&work, false, false).await.unwrap();
+            }
+            match removal {
+                "unbind" => session.unbind(binding).await.unwrap(),
+                "exchange" | "source and exchange" => session.delete_exchange(&binding.source, false).await.unwrap(),
+                "if-empty" => assert!(session.delete_queue(&dead, false, true).await.is_err()),
+                _ => {}
+            }
+            assert_eq!(session.purge_queue(&dead).await.unwrap(), 1, "{removal}, {commits}");
         }
     })
     .await;
