@@ -8,7 +8,7 @@
 //! | `changing.rs` | proposes these changes to the catalogue |
 //! | `routing.rs` | finds the destinations of a message |
 //! | `consuming.rs` | attaches consumers, and gets messages |
-//! | `dead_letters.rs` | lets a get see the dead letters of its own session |
+//! | `dead_letters.rs` | lets gets and removals wait for the dead letters of their own session |
 //! | `rules.rs` | applies the queue rules that need no leader |
 //! | `committing.rs` | commits transactions |
 //! | `replies.rs` | direct reply-to |
@@ -30,7 +30,7 @@ use std::{
     collections::BTreeSet,
     num::NonZeroU16,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
@@ -49,7 +49,7 @@ use tokio::{
 };
 
 use self::{
-    dead_letters::RecentWrites,
+    dead_letters::{RecentWrites, Rejections},
     exchanges::{Promised, may_change_exchange},
     lists::Lists,
     replies::is_reply,
@@ -87,6 +87,7 @@ pub struct Session {
     logs: LogConsumers,
     promised: Promised,
     recent_writes: RecentWrites,
+    rejections: Mutex<Rejections>,
     /// Whose turn it is among the partitions of a topic, for messages without a key.
     turn: AtomicU32,
     /// How many times more was heard from the client, where that is said.
@@ -126,6 +127,7 @@ impl Session {
             logs,
             promised,
             recent_writes: RecentWrites::default(),
+            rejections: Mutex::default(),
             turn,
             heard,
             learnt,
@@ -266,6 +268,7 @@ impl SessionPort for Session {
     async fn delete_exchange(&self, name: &ExchangeName, if_unused: bool) -> Result<(), Refusal> {
         self.access.to_exchange(&self.node, Permission::Configure, name)?;
         may_change_exchange(name)?;
+        self.await_rejected().await;
         self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
         // In any case: an earlier deletion that this node hears of only later would be taken for this one.
@@ -290,6 +293,7 @@ impl SessionPort for Session {
 
     async fn delete_queue(&self, name: &QueueName, if_unused: bool, if_empty: bool) -> Result<u64, Refusal> {
         self.may(Permission::Configure, name)?;
+        self.await_rejected().await;
         // The one that is known here may be gone, and another one have its name.
         self.node.catalogue.catch_up().await?;
         let place = match self.known_queue(name) {
@@ -312,6 +316,7 @@ impl SessionPort for Session {
 
     async fn purge_queue(&self, name: &QueueName) -> Result<u64, Refusal> {
         self.may(Permission::Read, name)?;
+        self.await_rejected().await;
         self.with_queue(name, |_, place| async move {
             self.not_of_a_log(place.id, name, "queue.purge")?;
             self.read_your_writes(&place).await?;
@@ -451,7 +456,7 @@ impl SessionPort for Session {
             self.pace.note(settlement);
             self.node.shards.settle(self.number, (shard, queue), run, settlement);
             if matches!(settlement, Settlement::Discard | Settlement::Fail) {
-                self.note_write(&[(queue, shard)]);
+                self.note_rejection((queue, shard));
             }
         }
     }

@@ -82,7 +82,8 @@ pub(crate) enum Call {
     HasReplyAddress { virtual_host: String, address: String },
     /// How many connections and channels do these accounts have at your node? From level 9 on.
     Usage { accounts: Vec<Account> },
-    /// Answer when the present dead letters of this queue of a shard that you lead have arrived, or after a short wait. From level 9 on.
+    /// Answer when the present dead letters of this queue of a shard that you lead have arrived; after a short wait, as if you did
+    /// not lead. From level 9 on.
     AwaitDeadLetters { shard: u32, queue: QueueId },
     /// How many messages would be lost with a shard that you lead, by all that is committed now? From level 9 on.
     Remaining { shard: u32 },

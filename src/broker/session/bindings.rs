@@ -22,6 +22,7 @@ impl Session {
 
     /// Removes a binding. It is no error if the binding or one of its ends does not exist.
     pub(super) async fn remove_binding(&self, binding: ExtendedBinding) -> Result<(), Refusal> {
+        self.await_rejected().await;
         let removal = async {
             self.may_bind(&binding).await?;
             self.change_binding(&binding, false).await

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferrymq_core::{Committed, Message, Refusal, Transaction};
+use ferrymq_core::{Committed, Message, Refusal, Settlement, Transaction};
 use ferrymq_queue::{Obstacle, QueueId, Target};
 use tokio::{sync::SemaphorePermit, task::coop::consume_budget};
 
@@ -26,6 +26,8 @@ impl Session {
         &self,
         Transaction { publishes, settlements }: Transaction,
     ) -> impl Future<Output = Result<Committed, Refusal>> + Send {
+        let rejected = settlements.iter().filter(|(_, how)| matches!(how, Settlement::Discard | Settlement::Fail));
+        let rejected_from: BTreeSet<(QueueId, u32)> = rejected.map(|(id, _)| (id.queue, id.shard)).collect();
         settlements.iter().for_each(|(_, settlement)| self.pace.note(*settlement));
         let deliveries = Deliveries::take(&self.node.shards, self.number, &settlements);
         async move {
@@ -36,6 +38,7 @@ impl Session {
                     publishes.iter().for_each(|(message, _)| self.count_published(message));
                     counters.add(Count::Unroutable, unroutable.len() as u64);
                     counters.add(Count::TransactionsCommitted, 1);
+                    rejected_from.into_iter().for_each(|source| self.note_rejection(source));
                     Box::pin(self.send_replies_among(&publishes)).await;
                 }
                 Err(_) => counters.add(Count::TransactionsFailed, 1),

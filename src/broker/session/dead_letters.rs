@@ -1,21 +1,25 @@
-//! A `basic.get` reads its session's own writes through a dead-letter exchange too.
+//! A session's requests do not overtake its own dead letters.
 //!
 //! Programs reject a message and look into the dead-letter queue at once. The letter needs three commits to get there, so a get that
-//! finds nothing waits for it, briefly, and looks again.
+//! finds nothing waits for it, briefly, and looks again. An unbind, a deletion or a purge waits before it begins: the letter would
+//! be dropped without its route or target.
 
 use std::{
+    collections::BTreeMap,
     mem,
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 use ferrymq_queue::QueueId;
 use tokio::time::timeout;
 
 use super::Session;
-use crate::timeouts::FOR_DEAD_LETTERS;
+use crate::timeouts::{ATTEMPT, FOR_DEAD_LETTERS};
 
 /// The number of queues that are remembered.
 const RECENT: usize = 8;
+/// The number of queues whose rejections a removal waits for.
+const REJECTED_FROM: usize = 64;
 
 /// The last queues, with their shards, that a session has published to or rejected from since its last empty get.
 #[derive(Default)]
@@ -36,7 +40,54 @@ impl RecentWrites {
     }
 }
 
+/// The last queues with a dead-letter exchange that a session has rejected from, and that no removal has waited for since.
+#[derive(Default)]
+pub(super) struct Rejections {
+    count: u64,
+    /// The number of the last rejection, by queue and shard.
+    last: BTreeMap<(QueueId, u32), u64>,
+}
+
+impl Rejections {
+    fn add(&mut self, source: (QueueId, u32)) {
+        self.count += 1;
+        self.last.insert(source, self.count);
+        if self.last.len() > REJECTED_FROM {
+            let oldest = self.last.values().min().copied();
+            self.last.retain(|_, number| Some(*number) != oldest);
+        }
+    }
+}
+
 impl Session {
+    fn rejections(&self) -> MutexGuard<'_, Rejections> {
+        self.rejections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_dead_letter_exchange(&self, queue: QueueId) -> bool {
+        self.configuration(queue).is_some_and(|it| it.attributes.dead_letter_exchange.is_some())
+    }
+
+    /// Records a rejection that is in its outbox or has taken effect. The queue is looked up now, as its dead letters may outlive it.
+    pub(super) fn note_rejection(&self, source: (QueueId, u32)) {
+        self.note_write(&[source]);
+        let is_known = self.rejections().last.contains_key(&source);
+        if is_known || self.has_dead_letter_exchange(source.0) {
+            self.rejections().add(source);
+        }
+    }
+
+    /// Waits until the dead letters of this session's rejections have arrived. Letters that are held up delay one removal, and fail
+    /// none: it may be what frees a full disk.
+    pub(super) async fn await_rejected(&self) {
+        let sources = self.rejections().last.clone();
+        let Some(latest) = sources.values().max().copied() else { return };
+        let arrivals = sources.into_keys().map(|(queue, shard)| self.node.shards.until_forwarded(shard, queue));
+        let _ = timeout(ATTEMPT, futures::future::join_all(arrivals)).await;
+        // They are forgotten only now, so that a removal on another channel waits too.
+        self.rejections().last.retain(|_, number| *number > latest);
+    }
+
     /// Records a publish or a rejection, of which a dead letter may come.
     pub(super) fn note_write(&self, queues: &[(QueueId, u32)]) {
         if self.node.catalogue.has_queue_rules() {
@@ -47,10 +98,8 @@ impl Session {
     /// Waits until the dead letters of this session's recent writes have arrived, and returns whether there may be any.
     /// A shard without a leader delays one get for each write, and fails none.
     pub(super) async fn await_own_dead_letters(&self) -> bool {
-        let dead_letters =
-            |queue| self.configuration(queue).is_some_and(|it| it.attributes.dead_letter_exchange.is_some());
         let mut sources = self.recent_writes.take();
-        sources.retain(|(queue, _)| dead_letters(*queue));
+        sources.retain(|(queue, _)| self.has_dead_letter_exchange(*queue));
         if sources.is_empty() {
             return false;
         }

@@ -71,19 +71,22 @@ impl Replicas {
         }
     }
 
-    /// Waits until the present dead letters of a queue have arrived, for at most [`FOR_DEAD_LETTERS`]. Returns none if this node does
-    /// not lead its shard.
+    /// Waits until the present dead letters of a queue have arrived, for at most [`FOR_DEAD_LETTERS`]. Returns none if the caller
+    /// is to ask again: they may not have arrived, or this node does not lead its shard.
     pub(crate) async fn await_dead_letters(&self, shard: u32, queue: QueueId) -> Option<()> {
         let replica = self.get(shard).filter(|replica| replica.serves().is_some())?;
         // These calls must not take all requests of a link while a target is away.
-        let Ok(_permit) = self.forwarding.waiting_calls.try_acquire() else { return Some(()) };
+        let permit = self.forwarding.waiting_calls.try_acquire();
         let died_by = replica.group.machine().machine().now(0);
         let until = Instant::now() + FOR_DEAD_LETTERS;
         loop {
             let changed = replica.forwarded.notified();
             let is_waiting = replica.group.machine().machine().has_dead_letters_in_flight(queue, died_by);
-            if !is_waiting || timeout_at(until, changed).await.is_err() {
+            if !is_waiting {
                 return Some(());
+            }
+            if permit.is_err() || timeout_at(until, changed).await.is_err() {
+                return None;
             }
         }
     }
