@@ -148,3 +148,33 @@ async fn nothing_fails_because_a_client_gives_up_a_commit_that_waits() {
     client.server.await.unwrap();
     assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_a_client_gives_up_a_publish_that_waits() {
+    for has_alarm in [true, false] {
+        let broker = FakeBroker::new();
+        let mut client = with_delivery(&broker).await;
+        if has_alarm {
+            broker.block("low on disk");
+        } else {
+            broker.hold_publishes();
+        }
+        client.publish(1, "out", b"m").await;
+        client.send(1, BasicAck { delivery_tag: 1, multiple: false }).await;
+        drop(client.socket);
+        client.server.await.unwrap();
+        assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_fails_because_a_blocked_client_closes_its_other_channel() {
+    let broker = FakeBroker::new();
+    let mut client = with_delivery(&broker).await;
+    client.open(2).await;
+    broker.block("low on disk");
+    client.publish(2, "out", b"m").await;
+    assert!(matches!(client.method(0).await, Method::ConnectionBlocked(_)));
+    client.ask(1, ChannelClose::default()).await;
+    assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((2, 0))));
+}

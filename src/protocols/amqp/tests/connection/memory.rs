@@ -287,7 +287,7 @@ async fn who_reads_nothing_is_let_go_only_where_others_wait_for_memory_that_it_h
             reader.send(1, codec::BasicCancel { consumer_tag: "c".into(), nowait: true }).await;
         }
         timeout(Duration::from_secs(61), &mut reader.server).await.unwrap().unwrap();
-        assert_eq!(broker.depth("q"), Some((4, 0)));
+        assert_eq!((broker.failures(), broker.depth("q")), (vec![], Some((4, 0))));
         drop(ahead);
         waits.await.unwrap();
     }
