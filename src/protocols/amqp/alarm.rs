@@ -16,7 +16,8 @@ pub(crate) struct Alarm {
     reason: Option<String>,
     /// This one waits for memory.
     pub(crate) short: bool,
-    told: bool,
+    /// The present alarm has held back a publish or a commit of this connection.
+    pub(crate) told: bool,
     /// The last that the client was sent of the two is `connection.blocked`, for an alarm or because the broker stops.
     is_blocked: bool,
 }

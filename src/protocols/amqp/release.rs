@@ -9,9 +9,9 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
     /// Requeues what closed channels had, in the order of each queue: another consumer may wait for it.
     ///
     /// A delivery counts against the delivery limit only if the socket has taken some of it, and not where the broker has
-    /// forced the end: restarts, outages and a lack of memory must not use up that limit.
+    /// forced the end or blocks the client: restarts, outages and a lack of memory must not use up that limit.
     pub(crate) fn requeue(&mut self, channels: &[Box<Channel>], is_forced: bool) {
-        let failed_before = if is_forced || self.is_shutting_down() { 0 } else { self.wire.sent() };
+        let failed_before = if is_forced || self.alarm.told || self.is_shutting_down() { 0 } else { self.wire.sent() };
         let mut back = Vec::new();
         for channel in channels {
             let failed_before = if channel.unsettled.is_excused { 0 } else { failed_before };
@@ -38,7 +38,10 @@ impl<S: Session, T: AsyncRead + AsyncWrite + Unpin> Connection<'_, S, T> {
             Stop::Exception(exception) => exception.code.is_caused_by_broker(),
             // Acknowledgements may be among what was dropped.
             Stop::CutShort => true,
-            _ => false,
+            // The broker needs the memory.
+            Stop::Stuck => true,
+            // Requests go on for a while after their client has left, so one that still waits is held up by the broker.
+            _ => self.has_waiting(),
         };
         self.requeue(&channels, is_forced);
         self.settle_now();
