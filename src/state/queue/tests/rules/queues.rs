@@ -206,6 +206,22 @@ fn a_refused_publish_stays_refused_and_what_is_held_takes_no_room() {
 }
 
 #[test]
+fn a_restored_queue_keeps_its_messages_under_the_lower_limit_of_an_earlier_catalogue() {
+    for limits in [(Some(1), None), (None, Some(1))] {
+        let mut shard = Shard::with(A, |it| it.max_length = Some(100));
+        shard.put(A, &["a", "b", "c"].map(message));
+        let mut earlier = config(1 << 20);
+        (earlier.attributes.max_length, earlier.attributes.max_length_bytes) = limits;
+        if let Some(entry) = end_of_restore(&shard.machine, 2) {
+            shard.apply(entry.repeat(2).into());
+        }
+        shard.write(|commands| commands.configure(A, &earlier, None));
+        shard.enforce();
+        assert_eq!(shard.bodies(A), ["a", "b", "c"]);
+    }
+}
+
+#[test]
 fn a_restored_queue_keeps_its_surplus_until_it_drains() {
     for limits in [(Some(1), None), (None, Some(1))] {
         let mut shard = Shard::with(A, |it| (it.max_length, it.max_length_bytes) = limits);
