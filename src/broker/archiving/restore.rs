@@ -15,14 +15,14 @@ use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart, StateDigest};
 use ferrymq_catalogue::{Catalogue, Command, ShardSource};
 use ferrymq_core::QueueAttributes;
-use ferrymq_queue::{QueueId, end_of_restore, only_published};
+use ferrymq_queue::{QueueConfig, QueueId, end_of_restore, only_published};
 use ferrymq_replication::{Committed, LogEntry, NodeId, RefillError};
 use futures::StreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use self::progress::Progress;
 use super::{Backups, Replay, ReplayError, base_before, digest, read_to_restore, source::ends_of_backup};
-use crate::{shard::Replica, timeouts::PATIENCE};
+use crate::{gateway::queue_config, shard::Replica, timeouts::PATIENCE};
 
 pub(crate) use self::overdue::is_only_overdue;
 
@@ -128,13 +128,30 @@ impl Backups {
     /// Lets a shard begin that has all that the archive has; gives whether it does.
     async fn begin_restored(&self, replica: &Replica) -> bool {
         let entries = replica.group.refilled_to();
+        let corrections = self.corrections_for(replica);
         let last = {
             let state = replica.group.machine();
-            end_of_restore(state.machine(), entries).map(|entry| (state.machine().now(0), entry))
+            end_of_restore(state.machine(), entries, &corrections).map(|entry| (state.machine().now(0), entry))
         };
         // The other cluster may have gone further. The links to the other nodes may be just about to open.
         self.catalogue.skip_offsets(replica.group.id(), PATIENCE).await.is_ok()
             && replica.group.refilled_with(BTreeSet::from([self.local.id()]), last).await.is_ok()
+    }
+
+    /// Returns the catalogue's configuration of each queue that has another one in its shard. A queue's first configuration is left
+    /// to the leader, as it starts the time to live. The shard and the catalogue are locked in turn, never together.
+    fn corrections_for(&self, replica: &Replica) -> Vec<(QueueId, QueueConfig)> {
+        let held: Vec<(QueueId, QueueConfig)> = {
+            let state = replica.group.machine();
+            state.machine().queues().filter_map(|(id, queue)| Some((id, queue.config()?.clone()))).collect()
+        };
+        let corrections = held.into_iter().filter_map(|(id, held)| {
+            let wanted = self.catalogue.read(|catalogue| {
+                queue_config(catalogue, id, &catalogue.correction(id, held.revision, &held.attributes)?)
+            });
+            Some((id, wanted.ok().flatten()?))
+        });
+        corrections.collect()
     }
 
     /// Has others restore what nodes were to that have been away for long, where this node leads the catalogue: no client is let in

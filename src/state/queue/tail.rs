@@ -7,7 +7,7 @@ use ferrymq_core::QueueAttributes;
 use ferrymq_wire::Reader;
 
 use crate::{
-    CommandWriter, QueueId, Request, ShardMachine, Step,
+    CommandWriter, QueueConfig, QueueId, Request, ShardMachine, Step,
     command::{Command, decode_request, encode_enqueue, encode_put},
     encode_request,
     opened::Commands,
@@ -16,18 +16,34 @@ use crate::{
 
 /// The sender of the request that ends a restore. No node has this number, and 0 sends the requests that have logs skip.
 const RESTORER: u64 = u64::MAX;
+/// The most queues that this request configures. That bounds its entry to a few mebibytes.
+const MOST_CORRECTIONS: usize = 4096;
 
 /// Returns the entry that lets restored queues keep what exceeds their limits; none where no queue needs it, as below level 9.
 ///
 /// `entries` is the length of the restored log. It numbers the request's run, as it grows from one restore of a shard to the next.
+///
+/// `corrections` are the configurations that the first leader would write, as the restored catalogue has other attributes than the
+/// shard. Those whose limits a queue may exceed come first, so that its allowance fits them.
 #[must_use]
-pub fn end_of_restore(machine: &ShardMachine, entries: u64) -> Option<Bytes> {
-    (!machine.over_limit_when_ready().is_empty()).then(|| {
+pub fn end_of_restore(machine: &ShardMachine, entries: u64, corrections: &[(QueueId, QueueConfig)]) -> Option<Bytes> {
+    let exceeded = corrections.iter().filter(|(queue, config)| may_exceed(machine, *queue, &config.attributes));
+    let exceeded: Vec<_> = exceeded.take(MOST_CORRECTIONS).collect();
+    (!exceeded.is_empty() || !machine.over_limit_when_ready().is_empty()).then(|| {
         let (mut commands, mut out) = (CommandWriter::default(), BytesMut::new());
+        for (queue, config) in exceeded {
+            commands.configure(*queue, config, None);
+        }
         commands.operation(&Operation::Restored, &[]);
         encode_request(&Request { node: RESTORER, session: entries, sequence: 1, commands: commands.take() }, &mut out);
         out.freeze()
     })
+}
+
+/// Whether a queue may be over the limits of these attributes. Its bytes are not counted until it has a limit for them.
+fn may_exceed(machine: &ShardMachine, queue: QueueId, attributes: &QueueAttributes) -> bool {
+    let most = if attributes.max_length_bytes.is_some() { Some(0) } else { attributes.max_length };
+    most.is_some_and(|most| machine.remaining_in(queue) > most)
 }
 
 /// Returns an entry with only those commands that add or keep: nothing is settled, purged, trimmed or deleted by it. Its requests

@@ -115,7 +115,7 @@ impl Shard {
     }
 
     fn end_restore(&mut self) {
-        let entry = end_of_restore(&self.machine, self.log.len() as u64).unwrap();
+        let entry = end_of_restore(&self.machine, self.log.len() as u64, &[]).unwrap();
         self.apply(entry.repeat(2).into());
     }
 

@@ -212,7 +212,7 @@ fn a_restored_queue_keeps_its_messages_under_the_lower_limit_of_an_earlier_catal
         shard.put(A, &["a", "b", "c"].map(message));
         let mut earlier = config(1 << 20);
         (earlier.attributes.max_length, earlier.attributes.max_length_bytes) = limits;
-        if let Some(entry) = end_of_restore(&shard.machine, 2) {
+        if let Some(entry) = end_of_restore(&shard.machine, 2, &[(A, earlier.clone())]) {
             shard.apply(entry.repeat(2).into());
         }
         shard.write(|commands| commands.configure(A, &earlier, None));
@@ -226,7 +226,7 @@ fn a_restored_queue_keeps_its_surplus_until_it_drains() {
     for limits in [(Some(1), None), (None, Some(1))] {
         let mut shard = Shard::with(A, |it| (it.max_length, it.max_length_bytes) = limits);
         shard.put(A, &[message("a")]);
-        assert_eq!(end_of_restore(&shard.machine, 2), None);
+        assert_eq!(end_of_restore(&shard.machine, 2, &[]), None);
         assert_eq!(shard.get(1), [1]);
         shard.put(A, &[message("b")]);
         shard.write(|commands| commands.accept(A, &[2]));
