@@ -84,3 +84,19 @@ async fn verifying_takes_no_message_nearer_to_its_delivery_limit() {
     }
     goods::take(&home.uri(), "paid", 0..1).await;
 }
+
+#[tokio::test]
+async fn a_queue_that_does_not_get_the_dead_letter_exchange_of_its_policy_is_named() {
+    let (rabbit, home) = (Rabbit::with("retyped"), Home::with(&small_shop()));
+    let _dev = home.start();
+    let definition = json!({"delivery-limit": 5, "dead-letter-exchange": "amq.fanout"});
+    rabbit.put("policies", "dead", &json!({"pattern": "^pa", "apply-to": "queues", "definition": definition}));
+    // A `Topic` has made the first one as a classic queue.
+    for queue in ["payments", "paid"] {
+        rabbit.put("queues", queue, &json!({"durable": true, "arguments": {"x-queue-type": "quorum"}}));
+    }
+    let (import, config) = (Import::new(&rabbit, &home), home.configuration(0));
+    let said = import.succeeds(&["--definitions-only", "--with-admin", "--config", config.to_str().unwrap()]);
+    assert!(said.contains("queue 'payments' lacks deadLetter.exchange=amq.fanout"), "{said}");
+    assert!(!said.contains("queue 'paid' lacks"), "{said}");
+}
