@@ -4,8 +4,14 @@ use ferrymq_admin_api::{
     Attributes, CallError, Client, PolicyDeclaration, QueueLookup, Reason, VirtualHost, VirtualHostView,
 };
 
-use super::{ImportError, Side, link::LOCK, plan::Plan, rest};
-use crate::{ctl::policies, told::told};
+use super::{
+    ImportError, Side,
+    link::LOCK,
+    plan::{Left, Plan},
+    rest,
+    rules::safeguards,
+};
+use crate::{ctl::policies, table::pairs, told::told};
 
 /// The admin API, and the virtual host that is imported into.
 pub(super) struct AdminApi {
@@ -69,6 +75,29 @@ impl AdminApi {
             plan.host = None;
         }
         Ok(())
+    }
+
+    /// Returns the queues that can drop what they would dead-letter or refuse in RabbitMQ. A declaration does not show that: it
+    /// succeeds where a `Topic` has made the queue without a type, or another policy displaces the imported one.
+    pub(super) async fn unguarded_queues(&self, plan: &Plan) -> Result<Vec<Left>, ImportError> {
+        let mut found = Vec::new();
+        for queue in &plan.queues {
+            let mut lacking = safeguards(&queue.in_rabbitmq);
+            if !lacking.is_empty() {
+                let in_force = safeguards(&self.attributes(&queue.name).await?);
+                lacking.retain(|it| !in_force.contains(it));
+            }
+            if !lacking.is_empty() {
+                let why = format!(
+                    "queue '{}' lacks {} in FerryMQ, and can drop messages that RabbitMQ would not; set that in its Topic or \
+                     by a policy. Policies for quorum queues pass over a queue that was created as a classic one",
+                    queue.name,
+                    pairs(lacking)
+                );
+                found.push(Left { kind: "rules", name: queue.name.clone(), why });
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the attributes that are in force for a queue.

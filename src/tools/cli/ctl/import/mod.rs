@@ -187,7 +187,12 @@ async fn define(errand: &Errand, links: &mut Links, plan: &mut Plan) -> Result<(
     links.open(errand).await?;
     admin.put_policies(plan).await?;
     declare::declare(links.both()?.1, plan).await?;
-    admin.put_settings(plan).await
+    admin.put_settings(plan).await?;
+    let unguarded = admin.unguarded_queues(plan).await?;
+    // At once as well: no report is printed where a queue fails.
+    unguarded.iter().for_each(|left| errand.progress.say(&left.why));
+    plan.left.extend(unguarded);
+    Ok(())
 }
 
 /// Gives the queues that were read to their ends, and what is to be said of the others. Where the plan is of the

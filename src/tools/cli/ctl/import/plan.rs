@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ferrymq_admin_api::{Attributes, Policy, VirtualHost};
+use ferrymq_admin_api::{Attributes, DeadLetterStrategy, Overflow, Policy, VirtualHost};
 use ferrymq_server::RoutingKey;
 use serde_json::{Map, Value};
 
@@ -82,7 +82,7 @@ pub(super) struct NewQueue {
     pub(super) mean_bytes: u64,
     /// How often RabbitMQ hands out a message of it before it drops it.
     pub(super) delivery_limit: Option<u64>,
-    /// Its time to live, expiry, lengths and dead-letter exchange in RabbitMQ, by arguments and policies.
+    /// Its time to live, expiry, lengths, overflow and dead-letter settings in RabbitMQ, by arguments and policies.
     pub(super) in_rabbitmq: Attributes,
     /// Its dead letters can reach a queue or an exchange that is not carried over.
     pub(super) lacks_dead_letter_route: bool,
@@ -217,6 +217,9 @@ fn plan_queue(
             max_length: queue.limit("max-length"),
             max_length_bytes: queue.limit("max-length-bytes"),
             dead_letter_exchange: queue.text("dead-letter-exchange").map(str::to_owned),
+            dead_letter_routing_key: queue.text("dead-letter-routing-key").map(str::to_owned),
+            dead_letter_strategy: queue.text("dead-letter-strategy").and_then(DeadLetterStrategy::from_word),
+            overflow: queue.text("overflow").and_then(Overflow::from_word),
             ..Attributes::default()
         },
         lacks_dead_letter_route: topology::dead_letter_target(queue).is_some_and(|target| broken.contains(&target)),

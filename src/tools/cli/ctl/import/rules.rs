@@ -2,7 +2,7 @@
 //!
 //! A time to live begins anew in FerryMQ, so with the same rules no message goes earlier than it would have in RabbitMQ.
 
-use ferrymq_admin_api::Attributes;
+use ferrymq_admin_api::{Attributes, DeadLetterStrategy, Overflow};
 use serde_json::Value;
 
 use super::{definitions::USUAL_DELIVERY_LIMIT, plan::NewQueue};
@@ -26,23 +26,23 @@ pub(super) struct Amount {
 
 impl Rules {
     /// Takes what the admin API says is `in_force`. Without that it assumes the worse: that the limits of RabbitMQ's policies
-    /// were set in FerryMQ too, and their dead-letter exchange was not.
+    /// were set in FerryMQ too, and their dead-letter exchange and key were not.
     pub(super) fn new(queue: &NewQueue, in_force: Option<Attributes>) -> Self {
         let delivery_limit = match &in_force {
             Some(attributes) => attributes.delivery_limit.and_then(|limit| u64::try_from(limit).ok()),
             None => queue.delivery_limit.into_iter().chain(queue.is_quorum.then_some(USUAL_DELIVERY_LIMIT)).min(),
         };
+        let argument = |name: &str| queue.arguments.get(name).and_then(Value::as_str).map(str::to_owned);
         let attributes = in_force.unwrap_or_else(|| Attributes {
-            dead_letter_exchange: queue
-                .arguments
-                .get("x-dead-letter-exchange")
-                .and_then(Value::as_str)
-                .map(str::to_owned),
+            dead_letter_exchange: argument("x-dead-letter-exchange"),
+            dead_letter_routing_key: argument("x-dead-letter-routing-key"),
             ..queue.in_rabbitmq.clone()
         });
-        let before = &queue.in_rabbitmq.dead_letter_exchange;
-        let is_same_route = *before == attributes.dead_letter_exchange && !queue.lacks_dead_letter_route;
-        Self { attributes, keeps_expiration: before.is_none() || is_same_route, delivery_limit }
+        let before = &queue.in_rabbitmq;
+        let is_same_route = before.dead_letter_exchange == attributes.dead_letter_exchange
+            && before.dead_letter_routing_key == attributes.dead_letter_routing_key
+            && !queue.lacks_dead_letter_route;
+        Self { attributes, keeps_expiration: before.dead_letter_exchange.is_none() || is_same_route, delivery_limit }
     }
 
     pub(super) fn has_ttl(&self) -> bool {
@@ -63,7 +63,8 @@ impl Rules {
         if self.has_ttl() && !self.keeps_expiration {
             return Err(
                 "they expire, and their dead letters would not go where they go in RabbitMQ, as a policy, an exchange \
-                        or a queue on that way is not carried over; give --with-admin for policies, or let them expire there",
+                        or a queue on that way is not carried over; give --with-admin for policies, set the same deadLetter \
+                        in its Topic, or let them expire there",
             );
         }
         Ok(())
@@ -93,6 +94,21 @@ impl Rules {
     }
 }
 
+/// Returns the names and values of those attributes that keep a queue from dropping messages.
+pub(super) fn safeguards(of: &Attributes) -> Vec<(&'static str, String)> {
+    let has_exchange = of.dead_letter_exchange.is_some();
+    let kept = Attributes {
+        overflow: of.overflow.filter(|it| *it != Overflow::DropHead),
+        dead_letter_exchange: of.dead_letter_exchange.clone(),
+        dead_letter_routing_key: of.dead_letter_routing_key.clone().filter(|_| has_exchange),
+        dead_letter_strategy: of
+            .dead_letter_strategy
+            .filter(|it| has_exchange && *it == DeadLetterStrategy::AtLeastOnce),
+        ..Attributes::default()
+    };
+    kept.entries()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,12 +120,15 @@ mod tests {
     #[test]
     fn nothing_expires_earlier_than_in_rabbitmq_or_without_its_dead_letters() {
         let (brief, retry) = (r#"{"messageTtl":5}"#, r#"{"messageTtl":5,"deadLetterExchange":"work"}"#);
+        let keyed = r#"{"messageTtl":5,"deadLetterExchange":"work","deadLetterRoutingKey":"again"}"#;
         for (in_rabbitmq, in_force, is_moved, keeps_expiration) in [
             (brief, None, true, true),
             ("{}", Some(brief), false, true),
             (r#"{"expires":9}"#, Some(r#"{"expires":8}"#), false, true),
             (retry, Some(retry), true, true),
             (retry, Some(brief), false, false),
+            (keyed, Some(keyed), true, true),
+            (keyed, Some(retry), false, false),
             (retry, None, false, false),
             (retry, Some("{}"), true, false),
         ] {
