@@ -139,3 +139,13 @@ fn a_topic_neither_adopts_nor_owns_a_delayed_exchange() {
     let replaced = formed([declare, delete_exchange("late", false), delayed]).catalogue;
     assert!(!replaced.has_own_exchange(&spec) && replaced.compare(&spec).contains("another one"));
 }
+
+#[test]
+fn an_operator_policy_cannot_change_the_way_of_dead_letters() {
+    let machine = &mut formed([Command::RaiseToQueueRules]);
+    for definition in ["dead-letter-exchange=x", "dead-letter-routing-key=k", "dead-letter-strategy=at-most-once"] {
+        let cap = Policy { kind: PolicyKind::Operator, ..policy("p", "", 0, definition) };
+        assert!(refusal(machine, Command::PutPolicy(Box::new(cap))).contains("regular policy"));
+        accept(machine, put("p", "", 0, definition));
+    }
+}
