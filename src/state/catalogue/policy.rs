@@ -95,6 +95,13 @@ impl Policy {
             && (self.apply_to == ApplyTo::Exchanges || self.alternate_exchange.is_some())
         {
             Err("an operator policy applies only to queues".to_owned())
+        } else if self.kind == PolicyKind::Operator
+            && (self.attributes.dead_letter_exchange.is_some()
+                || self.attributes.dead_letter_routing_key.is_some()
+                || self.attributes.dead_letter_strategy.is_some())
+        {
+            // Policies are merged by attribute, so the exchange of one would get the routing key of the other.
+            Err("an operator policy takes no dead-letter settings; put them into a regular policy".to_owned())
         } else {
             check_attributes(&self.attributes)
         };
