@@ -49,7 +49,7 @@ use tokio::{
 };
 
 use self::{
-    dead_letters::{RecentWrites, Rejections},
+    dead_letters::Sources,
     exchanges::{Promised, may_change_exchange},
     lists::Lists,
     replies::is_reply,
@@ -86,8 +86,9 @@ pub struct Session {
     lists: Lists,
     logs: LogConsumers,
     promised: Promised,
-    recent_writes: RecentWrites,
-    rejections: Mutex<Rejections>,
+    /// The number of the first queue of the last publish since an empty get, or 0.
+    last_published_to: AtomicU64,
+    sources: Mutex<Sources>,
     /// Whose turn it is among the partitions of a topic, for messages without a key.
     turn: AtomicU32,
     /// How many times more was heard from the client, where that is said.
@@ -126,8 +127,8 @@ impl Session {
             lists,
             logs,
             promised,
-            recent_writes: RecentWrites::default(),
-            rejections: Mutex::default(),
+            last_published_to: AtomicU64::new(0),
+            sources: Mutex::default(),
             turn,
             heard,
             learnt,
@@ -388,7 +389,7 @@ impl SessionPort for Session {
         self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
         self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await?;
         permit.forget();
-        self.note_write(&to.queues);
+        self.last_published_to.store(to.queues.first().map_or(0, |(queue, _)| queue.get()), Ordering::Relaxed);
         Ok(Published::Routed)
     }
 
@@ -456,7 +457,7 @@ impl SessionPort for Session {
             self.pace.note(settlement);
             self.node.shards.settle(self.number, (shard, queue), run, settlement);
             if matches!(settlement, Settlement::Discard | Settlement::Fail) {
-                self.note_rejection((queue, shard));
+                self.note_source((queue, shard));
             }
         }
     }

@@ -38,7 +38,7 @@ impl Session {
                     publishes.iter().for_each(|(message, _)| self.count_published(message));
                     counters.add(Count::Unroutable, unroutable.len() as u64);
                     counters.add(Count::TransactionsCommitted, 1);
-                    rejected_from.into_iter().for_each(|source| self.note_rejection(source));
+                    rejected_from.into_iter().for_each(|source| self.note_source(source));
                     Box::pin(self.send_replies_among(&publishes)).await;
                 }
                 Err(_) => counters.add(Count::TransactionsFailed, 1),

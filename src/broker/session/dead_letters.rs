@@ -6,53 +6,33 @@
 
 use std::{
     collections::BTreeMap,
-    mem,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{MutexGuard, PoisonError, atomic::Ordering},
+    time::Duration,
 };
 
 use ferrymq_queue::QueueId;
+use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::Session;
 use crate::timeouts::{ATTEMPT, FOR_DEAD_LETTERS};
 
-/// The number of queues that are remembered.
-const RECENT: usize = 8;
-/// The number of queues whose rejections a removal waits for.
-const REJECTED_FROM: usize = 64;
+/// The number of queues that a session remembers.
+const MOST_SOURCES: usize = 64;
 
-/// The last queues, with their shards, that a session has published to or rejected from since its last empty get.
+/// The last queues in which a session may have caused dead letters that no request has waited for yet.
 #[derive(Default)]
-pub(super) struct RecentWrites(Mutex<Vec<(QueueId, u32)>>);
-
-impl RecentWrites {
-    fn add(&self, queues: &[(QueueId, u32)]) {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        for queue in queues.iter().take(RECENT) {
-            recent.retain(|known| known != queue);
-            recent.truncate(RECENT - 1);
-            recent.insert(0, *queue);
-        }
-    }
-
-    fn take(&self) -> Vec<(QueueId, u32)> {
-        mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-}
-
-/// The last queues with a dead-letter exchange that a session has rejected from, and that no removal has waited for since.
-#[derive(Default)]
-pub(super) struct Rejections {
-    count: u64,
-    /// The number of the last rejection, by queue and shard.
+pub(super) struct Sources {
+    writes: u64,
+    /// The number of the last write, by queue and shard.
     last: BTreeMap<(QueueId, u32), u64>,
 }
 
-impl Rejections {
+impl Sources {
     fn add(&mut self, source: (QueueId, u32)) {
-        self.count += 1;
-        self.last.insert(source, self.count);
-        if self.last.len() > REJECTED_FROM {
+        self.writes += 1;
+        self.last.insert(source, self.writes);
+        if self.last.len() > MOST_SOURCES {
             let oldest = self.last.values().min().copied();
             self.last.retain(|_, number| Some(*number) != oldest);
         }
@@ -60,51 +40,42 @@ impl Rejections {
 }
 
 impl Session {
-    fn rejections(&self) -> MutexGuard<'_, Rejections> {
-        self.rejections.lock().unwrap_or_else(PoisonError::into_inner)
+    fn sources(&self) -> MutexGuard<'_, Sources> {
+        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn has_dead_letter_exchange(&self, queue: QueueId) -> bool {
-        self.configuration(queue).is_some_and(|it| it.attributes.dead_letter_exchange.is_some())
-    }
-
-    /// Records a rejection that is in its outbox or has taken effect. The queue is looked up now, as its dead letters may outlive it.
-    pub(super) fn note_rejection(&self, source: (QueueId, u32)) {
-        self.note_write(&[source]);
-        let is_known = self.rejections().last.contains_key(&source);
-        if is_known || self.has_dead_letter_exchange(source.0) {
-            self.rejections().add(source);
+    /// Records a write that is in its outbox or has taken effect. The queue is looked up now, as its dead letters may outlive it.
+    pub(super) fn note_source(&self, source: (QueueId, u32)) {
+        let is_known = self.sources().last.contains_key(&source);
+        if is_known || self.configuration(source.0).is_some_and(|it| it.attributes.dead_letter_exchange.is_some()) {
+            self.sources().add(source);
         }
     }
 
-    /// Waits until the dead letters of this session's rejections have arrived. Letters that are held up delay one removal, and fail
-    /// none: it may be what frees a full disk.
+    /// Waits for dead letters before a removal.
     pub(super) async fn await_rejected(&self) {
-        let sources = self.rejections().last.clone();
-        let Some(latest) = sources.values().max().copied() else { return };
-        let arrivals = sources.into_keys().map(|(queue, shard)| self.node.shards.until_forwarded(shard, queue));
-        let _ = timeout(ATTEMPT, futures::future::join_all(arrivals)).await;
-        // They are forgotten only now, so that a removal on another channel waits too.
-        self.rejections().last.retain(|_, number| *number > latest);
+        self.await_sources(ATTEMPT).await;
     }
 
-    /// Records a publish or a rejection, of which a dead letter may come.
-    pub(super) fn note_write(&self, queues: &[(QueueId, u32)]) {
-        if self.node.catalogue.has_queue_rules() {
-            self.recent_writes.add(queues);
-        }
-    }
-
-    /// Waits until the dead letters of this session's recent writes have arrived, and returns whether there may be any.
-    /// A shard without a leader delays one get for each write, and fails none.
+    /// Waits for dead letters after an empty get, and returns whether there may be any. The last publish counts too: its queue may
+    /// refuse it, or a consumer may be about to reject it.
     pub(super) async fn await_own_dead_letters(&self) -> bool {
-        let mut sources = self.recent_writes.take();
-        sources.retain(|(queue, _)| self.has_dead_letter_exchange(*queue));
-        if sources.is_empty() {
-            return false;
+        if let Some(queue) = QueueId::new(self.last_published_to.swap(0, Ordering::Relaxed))
+            && let Ok(Some(shard)) = self.node.catalogue.read(|it| Some(it.queue_by_id(queue)?.2.shard))
+        {
+            self.note_source((queue, shard));
         }
-        let arrivals = sources.into_iter().map(|(queue, shard)| self.node.shards.until_forwarded(shard, queue));
-        let _ = timeout(FOR_DEAD_LETTERS, futures::future::join_all(arrivals)).await;
+        self.await_sources(FOR_DEAD_LETTERS).await
+    }
+
+    /// Letters that are held up delay one request, and fail none: it may be what frees a full disk.
+    async fn await_sources(&self, limit: Duration) -> bool {
+        let sources = self.sources().last.clone();
+        let Some(latest) = sources.values().max().copied() else { return false };
+        let arrivals = sources.into_keys().map(|(queue, shard)| self.node.shards.until_forwarded(shard, queue));
+        let _ = timeout(limit, join_all(arrivals)).await;
+        // They are forgotten only now, so that a request on another channel waits too.
+        self.sources().last.retain(|_, number| *number > latest);
         true
     }
 }
@@ -114,10 +85,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_queues_are_remembered_and_each_once() {
-        let (recent, queue) = (RecentWrites::default(), |number| (QueueId::new(number).unwrap(), 1));
-        (1..=20).chain([15]).for_each(|number| recent.add(&[queue(number)]));
-        assert_eq!(recent.take(), [15, 20, 19, 18, 17, 16, 14, 13].map(queue));
-        assert_eq!(recent.take(), []);
+    fn the_source_with_the_oldest_write_is_forgotten_first() {
+        let (mut sources, queue) = (Sources::default(), |number| (QueueId::new(number).unwrap(), 1));
+        (1..=MOST_SOURCES as u64).chain([1, 1000]).for_each(|number| sources.add(queue(number)));
+        assert_eq!([1, 2, 3, 1000].map(|number| sources.last.contains_key(&queue(number))), [true, false, true, true]);
     }
 }
