@@ -1,4 +1,4 @@
-//! What a session's user may do on its virtual host. It is looked up again as soon as any user has changed.
+//! The permissions of a session's user on its virtual host. They are looked up again whenever any user has changed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,21 +10,22 @@ use ferrymq_core::{ExchangeKind, ExchangeName, Identity, Kind, QueueName, Refusa
 
 use crate::clients::Sessions;
 
-/// Exchanges for which it is remembered that the user may publish to them.
+/// The maximum number of exchanges for which the user's write permission is cached.
 const REMEMBERED: usize = 16;
 
 /// What a session's user may do on its virtual host.
 pub(crate) struct Access {
     user: Arc<str>,
     host: VirtualHostName,
-    /// The number of the user that logged in, where that was declared: one of the same name that was made since is another.
+    /// The number of the user that logged in, if it is a declared user. A later user of the same name is a different
+    /// one.
     number: Option<u64>,
     known: Mutex<Known>,
 }
 
-/// What was looked up last.
+/// The cached result of the last lookup.
 struct Known {
-    /// The catalogue's version of the users then.
+    /// The catalogue's version of the users at that lookup.
     version: u64,
     allowed: Allowed,
     /// Exchanges that the user may publish to.
@@ -45,7 +46,7 @@ impl Allowed {
 }
 
 impl Access {
-    /// What a user may do, where it may use the virtual host at all.
+    /// Looks up a user's permissions. Refuses a user that has no access to the virtual host.
     pub(crate) fn open(node: &Sessions, identity: &Identity, host: VirtualHostName) -> Result<Self, Refusal> {
         let Identity { user, number, .. } = identity.clone();
         let (version, standing) =
@@ -97,8 +98,8 @@ impl Access {
         self.check(node, permission, Kind::Exchange, name.as_str())
     }
 
-    /// Refuses a publish that the user may not make. The version is the catalogue's, as it was when the message began or
-    /// was routed: while that stays, an exchange is looked up once.
+    /// Refuses a publish that the user may not make. `version` is the catalogue's version of the users when the message
+    /// began or was routed. Until it changes, each exchange is looked up only once.
     ///
     /// Returns whether the routing keys must pass [`Self::to_topic`] too.
     pub(crate) fn to_publish(&self, node: &Sessions, version: u64, exchange: &ExchangeName) -> Result<bool, Refusal> {
@@ -160,7 +161,7 @@ impl Access {
         Err(Refusal::Forbidden { reason })
     }
 
-    /// What the user may do now.
+    /// Returns the user's current permissions.
     fn current(&self, node: &Sessions) -> Result<Allowed, Refusal> {
         let before = self.known().version;
         let changed = node.catalogue.read(|catalogue| {
@@ -192,12 +193,12 @@ pub(crate) fn reason_to_close(
     (!catalogue.records.virtual_hosts.contains_key(host.as_str())).then(|| format!("vhost '{host}' was deleted"))
 }
 
-/// Whether a user is the one that it was.
+/// Whether the user still exists and still has `number`.
 fn is_same(number: Option<u64>, standing: &Standing) -> bool {
     !matches!(standing, Standing::Gone) && number == number_of(standing)
 }
 
-/// A user's number, where it was declared.
+/// Returns the number of a declared user.
 pub(crate) fn number_of(standing: &Standing) -> Option<u64> {
     match standing {
         Standing::Gone | Standing::Everything => None,

@@ -1,6 +1,6 @@
-//! What is counted as messages pass.
+//! Counters of message traffic.
 //!
-//! Every thread adds to a lane of its own, so that no two wait for each other's cache line. Whoever reads adds the lanes up.
+//! Each thread adds to its own lane, so that threads do not contend for a cache line. Readers sum the lanes.
 
 use std::{
     cell::Cell,
@@ -9,7 +9,7 @@ use std::{
 
 use ferrymq_core::{DeathReason, Delivery, Settlement};
 
-/// Lanes; where there are more threads, some share one.
+/// The number of lanes. If there are more threads, some share a lane.
 const LANES: usize = 16;
 /// How many [`Count`]s there are.
 const COUNTS: usize = Count::ElectionsWon as usize + 1;
@@ -71,7 +71,7 @@ pub(crate) struct Counters {
 struct Lane([AtomicU64; COUNTS]);
 
 impl Counters {
-    /// Counts so many more.
+    /// Adds `by` to a counter.
     pub(crate) fn add(&self, what: Count, by: u64) {
         if let Some(count) = self.lanes.get(lane()).and_then(|Lane(counts)| counts.get(what as usize)) {
             count.fetch_add(by, Ordering::Relaxed);
@@ -89,7 +89,7 @@ impl Counters {
         }
     }
 
-    /// How many were counted.
+    /// Returns the sum of a counter over all lanes.
     pub(crate) fn total(&self, what: Count) -> u64 {
         let counts = self.lanes.iter().filter_map(|Lane(counts)| counts.get(what as usize));
         counts.map(|count| count.load(Ordering::Relaxed)).sum()

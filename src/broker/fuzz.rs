@@ -1,4 +1,4 @@
-//! Any bytes as what other nodes say, and as what is kept of the catalogue and of permissions, for `cargo xtask fuzz`.
+//! Targets for `cargo xtask fuzz`: they treat arbitrary bytes as peer traffic, stored catalogue data or permissions.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -18,19 +18,19 @@ use crate::{
     metadata::CatalogueMachine,
 };
 
-/// What a node asks another one or tells it, as `link/frame.rs` numbers it: to a replica, a call, what is told, a ping.
+/// Frame kinds as `link/frame.rs` numbers them: a request to a replica, a call, a one-way message, a ping.
 const KINDS: [u8; 4] = [1, 2, 5, 6];
-/// More than what is said and answered: nobody has to wait for room.
+/// The buffer size. It exceeds all requests and replies, so no write blocks.
 const ROOM: usize = 1 << 20;
 
-/// Something that was heard, and what it was.
+/// A received message, by kind.
 enum Said {
     ToReplica(Bytes),
     Call(Bytes),
     Tell(Bytes),
 }
 
-/// Keeps all that it hears.
+/// Records every message that it receives.
 #[derive(Default)]
 struct Ear(Mutex<Vec<Said>>);
 
@@ -64,7 +64,7 @@ impl Receive for Ear {
     fn connected(&self, _: u64, _: bool) {}
 }
 
-/// One connection, and never another one.
+/// A listener that accepts exactly one connection.
 struct Only(Option<Stream>);
 
 impl Listener for Only {
@@ -78,10 +78,11 @@ impl Listener for Only {
     }
 }
 
-/// Says this to a node, from the first byte on; where that is 0, it is what `said` makes of the rest. Returns how many requests
-/// and messages the node took for such. Wants a runtime whose time passes only while there is nothing to do.
+/// Sends `input` to a node as the whole stream of a connection. If its first byte is 0, `said` builds the stream from
+/// the rest. Returns how many requests and messages the node recognised. Needs a runtime whose time advances only while
+/// it is idle.
 ///
-/// Panics where something that was said can be read, and is not read again as it was written.
+/// Panics if a message decodes but does not survive a round trip through encoding.
 pub async fn link(input: &[u8]) -> usize {
     let says = match input {
         [0, rest @ ..] => said(rest),
@@ -93,9 +94,9 @@ pub async fn link(input: &[u8]) -> usize {
     let ear = Arc::new(Ear::default());
     let talk = async {
         let (mut answers, mut client) = split(client);
-        // A node that closed the connection takes nothing more.
+        // The write fails if the node has closed the connection.
         let _ = client.write_all(&says).await;
-        // All of it is answered by then.
+        // The node has answered everything when this sleep ends.
         tokio::time::sleep(Duration::from_millis(1)).await;
         let _ = client.shutdown().await;
         let _ = answers.read_to_end(&mut Vec::new()).await;
@@ -107,7 +108,7 @@ pub async fn link(input: &[u8]) -> usize {
     let heard = std::mem::take(&mut *ear.0.lock().unwrap_or_else(PoisonError::into_inner));
     for said in &heard {
         match said {
-            // What kind of request it is comes first.
+            // The first byte is the request's kind.
             Said::ToReplica(request) => ferrymq_replication::fuzz::read(&request.slice(request.len().min(1)..)),
             Said::Call(request) => {
                 there_and_back::<Call>(request);
@@ -124,7 +125,8 @@ pub async fn link(input: &[u8]) -> usize {
     heard.len()
 }
 
-/// A hello, and frames: what kind, and how many bytes (255 are all that are left), then those; again and again.
+/// Builds a hello followed by frames. For each frame, `input` has a kind, a length (255 means all remaining bytes) and
+/// the content.
 fn said(mut input: &[u8]) -> BytesMut {
     let mut hello = BytesMut::new();
     hello.write_u32(0x4C51_4D46);
@@ -149,7 +151,7 @@ fn said(mut input: &[u8]) -> BytesMut {
     out
 }
 
-/// One of each kind that a node asks or tells, as [`link()`] takes it.
+/// Returns a sample of each kind of peer message, as input for [`link()`].
 #[must_use]
 pub fn said_by_nodes() -> Vec<Vec<u8>> {
     let request = Request { node: 2, session: 1, sequence: 7, commands: Bytes::from_static(b"commands") };
@@ -164,7 +166,7 @@ pub fn said_by_nodes() -> Vec<Vec<u8>> {
         [Call::Count { shard: 3, queues: vec![7], for_client: true }, Call::Report].map(|call| (1, encode(&call)));
     let tells = [Tell::Submit { shard: 3, request, time: 1 }, Tell::Notice(notice), Tell::Notice(answered)]
         .map(|tell| (2, tell.encode()));
-    // The group and what kind of request it is come before it.
+    // The group and the request's kind precede the message.
     let to_replica = |message: Bytes| (0, [&[3, 0, 0, 0, 1][..], &message[..]].concat().into());
     let to_replicas = ferrymq_replication::fuzz::messages().into_iter().map(to_replica);
     let all = to_replicas.chain(calls).chain(tells);
@@ -173,7 +175,7 @@ pub fn said_by_nodes() -> Vec<Vec<u8>> {
 
 /// Applies these commands to the catalogue of a cluster of three nodes.
 ///
-/// Panics where that cannot be saved and restored, or is another one then.
+/// Panics if the catalogue cannot be saved and restored, or differs afterwards.
 pub fn catalogue<'a>(commands: impl IntoIterator<Item = &'a [u8]>) {
     let (mut machine, _) = CatalogueMachine::new();
     let (cluster_id, users) = ("ships".to_owned(), Vec::new());
@@ -184,16 +186,16 @@ pub fn catalogue<'a>(commands: impl IntoIterator<Item = &'a [u8]>) {
         let answer = machine.apply(at, Bytes::copy_from_slice(command), &mut Vec::new());
         assert!(CatalogueMachine::decode(&answer).is_ok(), "whoever asked cannot read the answer");
         if machine.catalogue.level > machine.supports {
-            // No copy goes on from here.
+            // No replica continues past an unsupported level.
             return;
         }
     }
     is_restored(&machine);
 }
 
-/// Restores a catalogue from what may be its snapshot.
+/// Restores a catalogue from `snapshot`, which may be invalid.
 ///
-/// Panics where it is another one after it was saved and restored again.
+/// Panics if the catalogue differs after another save and restore.
 pub fn saved_catalogue(snapshot: &[u8]) {
     let (mut machine, _) = CatalogueMachine::new();
     if machine.restore(&mut StateReader::of(Bytes::copy_from_slice(snapshot))).is_ok() {
@@ -230,7 +232,7 @@ pub fn from_hex(hex: &str) -> Vec<u8> {
     digits.chunks_exact(2).map(|byte| byte[0] << 4 | byte[1]).collect()
 }
 
-/// Whether a permission with this expression is one for something of this name; none where there can be no such permission.
+/// Returns whether the permission pattern `expression` matches `name`, or `None` if the pattern is invalid.
 #[must_use]
 pub fn permission(expression: &str, name: &str) -> Option<bool> {
     Pattern::new(expression).ok().map(|pattern| pattern.matches(name))

@@ -1,6 +1,6 @@
-//! Who a node is: `node.json` in its data directory, written when the directory is first used, and a copy of it.
+//! A node's identity: `node.json` in its data directory, written when the directory is first used, and a copy of it.
 //!
-//! The copy only says which others there were, for a node whose file is damaged: what is in it may be a little older.
+//! The copy only tells a node whose file is damaged which peers it had. It may be slightly outdated.
 
 use std::{
     collections::BTreeSet,
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 const NAME: &str = "node.json";
 const COPY: &str = "node.copy.json";
 
-/// The number of a run grows by one of so many steps where the clock is behind. Few enough for the clock to catch up, and a prime:
-/// a coarse clock gives each of them too.
+/// If the clock is behind, the run number grows by a step between 1 and this value. It is small enough for the clock to
+/// catch up, and prime, so that a coarse clock can also produce every step.
 const STEPS: u64 = 100_003;
 
 /// The names of the files.
@@ -27,7 +27,7 @@ pub(crate) const NAMES: [&str; 2] = [NAME, COPY];
 /// A node's identity could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The disk refused.
+    /// A disk operation failed.
     #[error("cannot read or write {path}")]
     Disk {
         /// The file.
@@ -36,28 +36,28 @@ pub enum IdentityError {
         #[source]
         source: io::Error,
     },
-    /// It is there, but makes no sense. That is never taken for a new node.
+    /// The file exists but cannot be parsed. Such a node is never treated as new.
     #[error("{path} is damaged: it cannot be understood from byte {offset} on")]
     Malformed {
         /// The file.
         path: PathBuf,
-        /// Where it makes no sense any more, in bytes.
+        /// The byte offset at which parsing failed.
         offset: u64,
         /// Why.
         #[source]
         source: serde_json::Error,
     },
-    /// It makes sense, but is not what was written.
+    /// The file parses, but its checksum does not match.
     #[error("{path} is damaged: checksum {found:08x} where {expected:08x} was written")]
     Checksum {
         /// The file.
         path: PathBuf,
-        /// What was written.
+        /// The stored checksum.
         expected: u32,
-        /// What is there.
+        /// The checksum of the actual content.
         found: u32,
     },
-    /// It is not there, but other data of a node is.
+    /// The file is missing, although other data of a node exists.
     #[error("{path} is missing, and there is other data of a node beside it")]
     Missing {
         /// The file.
@@ -66,7 +66,7 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// What the disk no longer has as it was written, where that is why.
+    /// Returns the damage on disk, if damage caused this error.
     pub(crate) fn damage(&self) -> Option<Damage> {
         let (path, offset) = match self {
             Self::Malformed { path, offset, .. } => (path, *offset),
@@ -77,13 +77,13 @@ impl IdentityError {
     }
 }
 
-/// What is known of a node before anything else is. To earlier versions a field more is damage, by the checksum: what is new gets
-/// a file of its own.
+/// The first data that a node loads about itself. An added field fails the checksum in earlier versions, so new data
+/// gets a file of its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Identity {
     pub(crate) uuid: String,
-    /// The number of its last start: a higher one each time.
+    /// The number of its last start, which increases with each start.
     pub(crate) run: u64,
     pub(crate) membership: Option<Membership>,
     /// What was decided for its next start.
@@ -91,29 +91,30 @@ pub(crate) struct Identity {
     pub(crate) next: Option<Next>,
 }
 
-/// What a node does when it starts next, as most others of its cluster are lost: see `lifecycle/recover.rs`.
+/// What a node does at its next start because most other nodes of its cluster are lost: see `lifecycle/recover.rs`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Next {
-    /// What the cluster is called from then on.
+    /// The cluster's new id.
     pub(crate) cluster_id: String,
-    /// The nodes with which it goes on, where it does so by this one; none where this one follows another.
+    /// The nodes that the cluster continues with, if it is recovered from this node. Empty if this node follows
+    /// another.
     pub(crate) with: BTreeSet<u64>,
 }
 
-/// A node's place in its cluster.
+/// A node's membership in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Membership {
-    /// What its nodes call the cluster: the id that it was formed with, and more where it went on without most of them.
+    /// The id that the cluster was formed with, plus a suffix if it was recovered without most of its nodes.
     pub(crate) cluster_id: String,
     pub(crate) node: u64,
-    /// The cluster's nodes as last known, number and ordinal: where to look for it.
+    /// The number and ordinal of each node as last known, used to find the cluster.
     pub(crate) peers: Vec<(u64, u32)>,
 }
 
 impl Membership {
-    /// There are nodes besides this one.
+    /// Whether the cluster has nodes besides this one.
     pub(crate) fn has_others(&self) -> bool {
         self.peers.iter().any(|(node, _)| *node != self.node)
     }
@@ -123,30 +124,31 @@ impl Membership {
         formed_as(&self.cluster_id)
     }
 
-    /// The cluster went on by this node, and is called so from then on. No other node that does the same calls it so.
+    /// Returns the cluster's id after a recovery from the node with `uuid`. A recovery from any other node yields a
+    /// different id.
     pub(crate) fn goes_on_as(&self, uuid: &str) -> String {
         let (formed, times) = parted(&self.cluster_id);
         format!("{formed}#{}-{uuid}", times + 1)
     }
 
-    /// The cluster went on by that node, when it did last.
+    /// Whether the cluster's last recovery was from the node with `uuid`.
     pub(crate) fn went_on_by(&self, uuid: &str) -> bool {
         self.cluster_id.ends_with(uuid)
     }
 
-    /// The cluster of that name went on as this one since.
+    /// Whether this cluster is a later recovery of the one with `cluster_id`.
     pub(crate) fn is_later_than(&self, cluster_id: &str) -> bool {
         let ((formed, times), (other, before)) = (parted(&self.cluster_id), parted(cluster_id));
         formed == other && times > before
     }
 }
 
-/// The id that a cluster was formed with, which its nodes call so.
+/// Returns the id that a cluster was formed with, given its current id.
 pub(crate) fn formed_as(cluster_id: &str) -> &str {
     parted(cluster_id).0
 }
 
-/// The id that a cluster was formed with, and how many times it went on without most of its nodes.
+/// Returns the id that a cluster was formed with, and how often it was recovered without most of its nodes.
 fn parted(cluster_id: &str) -> (&str, u32) {
     let parted = cluster_id.rsplit_once('#');
     let parted = parted.and_then(|(formed, since)| Some((formed, since.split_once('-')?.0.parse().ok()?)));
@@ -158,7 +160,7 @@ fn parted(cluster_id: &str) -> (&str, u32) {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Stored {
     identity: Identity,
-    /// CRC-32C of what the identity is as JSON without spaces: a bit that flips within a number leaves a number.
+    /// CRC-32C of the identity as compact JSON. A number with a flipped bit would still parse.
     checksum: u32,
 }
 
@@ -168,7 +170,8 @@ impl Stored {
         Ok(Self { identity, checksum })
     }
 
-    /// With a space behind it for each digit that its numbers may get: what the next start writes fits where this was.
+    /// Serialises with a trailing space for each digit that the numbers may gain, so that the next start's file fits in
+    /// the same space.
     fn bytes(&self) -> serde_json::Result<Vec<u8>> {
         let digits = |run: u64, checksum: u32| format!("{run}{checksum}").len();
         let mut bytes = serde_json::to_vec_pretty(self)?;
@@ -177,12 +180,12 @@ impl Stored {
     }
 }
 
-/// The disk has no room for what was to be written.
+/// Whether a write failed for lack of disk space.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The file.
+/// The identity file and its copy.
 #[derive(Debug, Clone)]
 pub(crate) struct IdentityFile {
     disk: Arc<dyn Disk>,
@@ -195,8 +198,8 @@ impl IdentityFile {
         Self { disk, path: directory.join(NAME), copy: directory.join(COPY) }
     }
 
-    /// The node's identity, with the number of this start. A new one where there is none and, as `is_new` says, nothing else
-    /// of a node either.
+    /// Returns the node's identity with the number of this start. Creates one if there is none and `is_new` says that
+    /// the node has no other data either.
     pub(crate) fn start(&self, is_new: bool) -> Result<Identity, IdentityError> {
         let has_copy = self.has(&self.copy);
         let has_copy = has_copy.map_err(|source| IdentityError::Disk { path: self.copy.clone(), source })?;
@@ -207,9 +210,10 @@ impl IdentityFile {
             }
             None => return Err(IdentityError::Missing { path: self.path.clone() }),
         };
-        // What a shard has taken of a run it does not take again, and says that it has. Where a volume is brought back as it
-        // was earlier, the next number may be that of a run that the others know: so it is the time, or where the clock
-        // is behind, a step further that depends on the time. Of a number that is too low a shard tells, of the same one it cannot.
+        // A shard skips requests of a run that it has applied already, and reports them as applied. If a volume is
+        // rolled back, the next number may be that of a run that other nodes know. So the number is the time or, if the
+        // clock is behind, the last one plus a step that depends on the time. A shard can report a number that is too
+        // low, but not a reused one.
         let now = task::time_of_day();
         identity.run = if now > identity.run { now } else { identity.run + 1 + now % STEPS };
         if let (Some(membership), Some(next)) = (&mut identity.membership, &identity.next) {
@@ -219,13 +223,13 @@ impl IdentityFile {
         Ok(identity)
     }
 
-    /// What is in the file; none where there is no file.
+    /// Reads and verifies the file. Returns `None` if it does not exist.
     pub(crate) fn check(&self) -> Result<Option<Identity>, IdentityError> {
         self.read(&self.path)
     }
 
-    /// Checks the file and its copy: the path, the bytes, and what is wrong. One that is not there is told only where that
-    /// is wrong, which the file's absence is beside the copy, and where `has_data` says that there are records or snapshots.
+    /// Checks the file and its copy, and returns the path, size and result of each. A missing copy is not reported. A
+    /// missing file is reported only if the copy exists, or `has_data` says that there are records or snapshots.
     pub(crate) fn check_all(&self, has_data: bool) -> Vec<(PathBuf, u64, Result<(), IdentityError>)> {
         let mut checked = Vec::new();
         for path in [&self.copy, &self.path] {
@@ -244,7 +248,7 @@ impl IdentityFile {
         checked
     }
 
-    /// The node's place as far as the file or its copy can be read.
+    /// Returns the node's membership, if the file or its copy can be read.
     pub(crate) fn last_known(&self) -> Option<Membership> {
         let read = |path| self.read(path).ok().flatten();
         read(&self.path).or_else(|| read(&self.copy)).and_then(|identity| identity.membership)
@@ -261,12 +265,12 @@ impl IdentityFile {
             return written.map_err(|source| failed(&self.path, source));
         }
         if written.as_ref().is_err_and(is_full) {
-            // Only a broker that starts makes room on its disk. The copy gives its place to the file, and takes that of the
-            // file before it.
+            // A broker can free disk space only if it starts. So the new file takes the copy's space, and the new copy
+            // takes the old file's.
             written = self.remove_copy().and_then(|()| write(&self.path));
         }
         written.map_err(|source| failed(&self.path, source))?;
-        // The copy comes second: one that is alone means that the file was lost.
+        // The copy is written second, so a copy without the file means that the file was lost.
         match write(&self.copy) {
             Err(error) if is_full(&error) => {
                 let path = self.copy.display();
@@ -277,8 +281,8 @@ impl IdentityFile {
         }
     }
 
-    /// Has the copy make room for something else that is to be written on a full disk, as long as the file can be read. The next
-    /// start writes it again.
+    /// Removes the copy to make room for another write on a full disk, provided that the file can be read. The next
+    /// start writes the copy again.
     pub(crate) fn make_room(&self) -> io::Result<()> {
         if matches!(self.check(), Ok(Some(_))) { self.remove_copy() } else { Ok(()) }
     }
@@ -290,7 +294,7 @@ impl IdentityFile {
         }
     }
 
-    /// Writes it where that holds up no task.
+    /// Writes the identity on a blocking thread, so that no task is held up.
     pub(crate) async fn write_aside(&self, identity: Identity) -> Result<(), IdentityError> {
         let (file, path) = (self.clone(), self.path.clone());
         let written = task::blocking(move || file.write(&identity)).await;
@@ -317,7 +321,7 @@ impl IdentityFile {
         Ok(Some(right.identity))
     }
 
-    /// There is the file, or its copy, in whatever state.
+    /// Whether the file or its copy exists, even if damaged.
     pub(crate) fn is_there(&self) -> io::Result<bool> {
         Ok(self.has(&self.path)? || self.has(&self.copy)?)
     }

@@ -1,6 +1,6 @@
-//! A node: what it keeps, whom it talks to, and the port that front ends call.
+//! A node: its data, its peers, and the port that front ends call.
 //!
-//! The way of a message. A front end calls `session.rs`, which routes by the catalogue, and then:
+//! The path of a message: a front end calls `session.rs`, which routes by the catalogue, and then:
 //!
 //! ```text
 //! client's node: gateway/                                     shard's leader: shard/
@@ -40,8 +40,8 @@
 //! | `data/` | opens and verifies the data directory, and sets corrupt data aside |
 //! | `fuzz.rs` | fuzzes peer messages and stored data, for `cargo xtask fuzz` |
 //!
-//! Invariants: a lock of a shard may be held when one of the gateway is taken, never the other way round; what was told to
-//! a client as confirmed was applied by its shard; a node never forms a cluster by itself.
+//! Invariants: a shard's lock may be held while a gateway lock is taken, never the other way round; everything
+//! confirmed to a client was applied by its shard; a node never forms a cluster by itself.
 
 mod access;
 mod admin;

@@ -1,4 +1,4 @@
-//! What the catalogue denied, in the words of the port.
+//! Converts the catalogue's denials into the port's refusals.
 
 use ferrymq_catalogue::{Denied, argument_name};
 use ferrymq_core::Refusal;

@@ -65,9 +65,9 @@ use crate::{
     timeouts::PATIENCE,
 };
 
-/// Bytes of messages that one session may have under way; one bigger message may be, alone.
+/// Bytes of messages that one session may have in flight. A larger message is allowed if it is the only one.
 const ROOM: u32 = 8 << 20;
-/// What a message counts beyond its own bytes.
+/// Bytes charged for each message on top of its size.
 const OVERHEAD: usize = 64;
 /// No shard has reported a deleted queue yet when a message is first routed.
 static NONE_GONE: BTreeSet<QueueId> = BTreeSet::new();
@@ -79,7 +79,7 @@ pub struct Session {
     host: VirtualHostName,
     access: Access,
     counted: Counted,
-    /// What there is for clients of its address.
+    /// The memory budget for clients from this client's address.
     memory: Memory,
     events: Arc<EventSender>,
     publisher: Arc<Publisher>,
@@ -89,11 +89,11 @@ pub struct Session {
     /// The number of the first queue of the last publish since an empty get, or 0.
     last_published_to: AtomicU64,
     sources: Mutex<Sources>,
-    /// Whose turn it is among the partitions of a topic, for messages without a key.
+    /// The round-robin counter that picks a topic's partition for messages without a key.
     turn: AtomicU32,
-    /// How many times more was heard from the client, where that is said.
+    /// How often new input has arrived from the client, if the front end reports that.
     heard: AtomicU64,
-    /// Of those, the last before this node caught up for it.
+    /// The value of `heard` just before this node last caught up for this session.
     learnt: AtomicU64,
     pub(crate) pace: Pace,
 }
@@ -134,7 +134,7 @@ impl Session {
             learnt,
             pace,
         };
-        // A deletion may have come after the lookup, and before the session could be told.
+        // A deletion may have come after the lookup, and before the session could be notified.
         session.access.check_not_deleted(&session.node)?;
         Ok(session)
     }
@@ -143,8 +143,8 @@ impl Session {
         Owner { node: self.node.local.id(), run: self.node.local.run(), session: self.number }
     }
 
-    /// Does something with a queue that this session may use, also where another node has just declared it: this one may know
-    /// none of that name, or an earlier one.
+    /// Runs `act` on a queue that this session may use, even if another node has just declared it. This node may then
+    /// know no queue of that name, or an older one.
     async fn with_queue<T, F>(
         &self,
         name: &QueueName,
@@ -185,7 +185,8 @@ impl Session {
         Ok((record, place))
     }
 
-    /// Waits until what this session put into a queue or gave back is there: a client that asks next is to see it.
+    /// Clients must read their own writes, so this waits until the shard has applied this session's publishes and
+    /// requeues.
     async fn read_your_writes(&self, queue: &QueueLocation) -> Result<(), Refusal> {
         self.node.shards.until_taken_effect(queue.shard).await
     }
@@ -200,12 +201,12 @@ impl Session {
         self.access.to_queue(&self.node, permission, queue)
     }
 
-    /// What a queue keeps, where it is a log.
+    /// Returns a queue's retention if it is a log.
     fn log(&self, queue: QueueId) -> Result<Option<Retention>, Refusal> {
         self.node.catalogue.read(|catalogue| catalogue.log(queue))
     }
 
-    /// Refuses what a log does not do.
+    /// Refuses the operation `what` if the queue is a log.
     fn not_of_a_log(&self, queue: QueueId, name: &QueueName, what: &str) -> Result<(), Refusal> {
         if self.log(queue)?.is_none() {
             return Ok(());
@@ -214,7 +215,7 @@ impl Session {
         Err(Refusal::NotSupported { reason })
     }
 
-    /// Returns the destinations of a publish that goes on now.
+    /// Returns the destinations of a publish that is about to proceed.
     async fn queues_for(
         &self,
         message: &Message,
@@ -235,7 +236,7 @@ impl Session {
     }
 }
 
-/// Returns for how many queues these lists take memory.
+/// Returns the allocated capacity of both lists, in queues.
 fn capacity(to: &Destinations) -> usize {
     to.queues.capacity() + to.delayed.capacity()
 }
@@ -272,7 +273,7 @@ impl SessionPort for Session {
         self.await_rejected().await;
         self.promised.forget(name.as_str());
         let (virtual_host, name) = (self.host.to_string(), name.to_string());
-        // In any case: an earlier deletion that this node hears of only later would be taken for this one.
+        // Always catch up: an earlier deletion that reaches this node late would be mistaken for this one.
         self.node.catalogue.catch_up().await?;
         // The command looks only at bindings, and must do the same at brokers of every version.
         if if_unused && self.node.catalogue.read(|catalogue| catalogue.feeds_partitions(&virtual_host, &name))? {
@@ -295,7 +296,7 @@ impl SessionPort for Session {
     async fn delete_queue(&self, name: &QueueName, if_unused: bool, if_empty: bool) -> Result<u64, Refusal> {
         self.may(Permission::Configure, name)?;
         self.await_rejected().await;
-        // The one that is known here may be gone, and another one have its name.
+        // The queue that this node knows may have been replaced by another of the same name.
         self.node.catalogue.catch_up().await?;
         let place = match self.known_queue(name) {
             Ok((_, place)) => place,
@@ -303,7 +304,8 @@ impl SessionPort for Session {
             Err(refusal) => return Err(refusal),
         };
         if if_unused && !if_empty {
-            // Only their own sessions know of those who read a log: its leader would find it unused. An empty one loses nothing.
+            // Only their own sessions know a log's consumers, so the leader would find it unused. Deleting an empty log
+            // loses nothing.
             self.not_of_a_log(place.id, name, "queue.delete with if-unused")?;
         }
         self.read_your_writes(&place).await?;
@@ -367,7 +369,7 @@ impl SessionPort for Session {
         let room = u32::try_from(message.size() + OVERHEAD).unwrap_or(u32::MAX).min(ROOM);
         let permit = self.publisher.room.acquire_many(room).await;
         let permit = permit.map_err(|_| unavailable("the session is closing"))?;
-        // Behind that: what had the room before may have filled a disk.
+        // Checked after getting the permit: the messages that held it before may have filled a disk.
         self.node.shards.until_not_blocked().await;
         // It is routed only once nothing else is waited for: a queue may go while it waits, and another one come.
         let route = |has_waited| self.queues_for(&message, partition, &NONE_GONE, has_waited);
@@ -385,7 +387,7 @@ impl SessionPort for Session {
             self.node.shards.counters().add(Count::Unroutable, 1);
             return Ok(Published::Unroutable(message));
         }
-        // A queue that goes while this waits says so, and what was for it is routed anew.
+        // If a queue is deleted during this wait, its shard reports that, and the message is rerouted.
         self.node.shards.until_room(to.queues.iter().chain(&to.delayed).map(|(_, shard)| *shard)).await;
         self.node.shards.put_message((&message, partition), &to, &self.publisher, (tag, room)).await?;
         permit.forget();
@@ -408,7 +410,7 @@ impl SessionPort for Session {
         let until = Instant::now() + PATIENCE;
         async move {
             if let Some(queue) = queue.filter(|_| Instant::now() < until) {
-                // In a box: thousands may wait for their turn.
+                // Boxed, as thousands of these futures may wait for their turn.
                 let _ = Box::pin(timeout_at(until, self.until_decided(queue))).await;
             }
         }
@@ -435,7 +437,7 @@ impl SessionPort for Session {
     }
 
     async fn get(&self, name: &QueueName) -> Result<Option<Gotten>, Refusal> {
-        // First: a right may be taken away meanwhile.
+        // Wait before the permission check, as a permission may be revoked meanwhile.
         self.pace.until_next_get(|| self.node.shards.spares_disks()).await;
         self.may(Permission::Read, name)?;
         self.with_queue(name, |_, place| self.get_from(name, place)).await

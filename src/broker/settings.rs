@@ -15,15 +15,15 @@ use crate::{
 /// How a node is set up.
 #[derive(Clone)]
 pub struct Settings {
-    /// Its place in the StatefulSet.
+    /// Its ordinal in the StatefulSet.
     pub ordinal: u32,
-    /// Its zone, where that is known here; else it is where its cluster was told that it is.
+    /// Its zone, if known locally. Otherwise the zone that was given to its cluster applies.
     pub zone: Option<String>,
     /// The version that runs.
     pub version: String,
-    /// The highest level that it supports: [`LATEST_LEVEL`](crate::LATEST_LEVEL), but for a test.
+    /// The highest level that it supports: [`LATEST_LEVEL`](crate::LATEST_LEVEL), except in tests.
     pub level: u32,
-    /// Where it keeps its data; made where it is missing.
+    /// Its data directory, which is created if missing.
     pub directory: PathBuf,
     /// The disk that it is on.
     pub disk: Arc<dyn Disk>,
@@ -31,9 +31,9 @@ pub struct Settings {
     pub journal: Options,
     /// How it reaches other nodes.
     pub network: Arc<dyn Network>,
-    /// Link address of the node with an ordinal, `{ordinal}` in its place.
+    /// The template for a node's link address, with `{ordinal}` as the placeholder for its ordinal.
     pub peer_address: String,
-    /// What all nodes of the cluster know, and nobody else.
+    /// The secret that all nodes of the cluster share.
     pub token: String,
     /// Bytes of memory that the node's process takes now.
     pub memory_used: Arc<dyn Fn() -> u64 + Send + Sync>,
@@ -41,11 +41,11 @@ pub struct Settings {
     pub memory_high_water: u64,
     /// How quickly a lost leader is noticed.
     pub timing: Timing,
-    /// When it looks for damage in what nobody reads.
+    /// When it checks otherwise unread data for damage.
     pub scrubbing: Scrubbing,
-    /// Where it archives what it leads; nowhere where there is none.
+    /// Where it archives the groups that it leads. `None` disables archiving.
     pub archiving: Option<Archiving>,
-    /// The archive that its cluster is made of, where it is to be.
+    /// The archive to restore the cluster from, if any.
     pub restore_from: Option<ArchiveOpener>,
     /// Reads the headers of messages, for headers exchanges.
     pub header_reader: HeaderReader,

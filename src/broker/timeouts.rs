@@ -6,10 +6,11 @@ use std::time::Duration;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 /// How long one attempt may take.
 pub(crate) const ATTEMPT: Duration = Duration::from_secs(5);
-/// How long an answer with messages is waited for while a narrow link carries it: twice what 16 MiB take at 1 Mbit/s.
+/// The timeout for an answer with messages while a slow link carries it: twice what 16 MiB take at 1 Mbit/s.
 pub(crate) const LONGEST_ANSWER: Duration = Duration::from_secs(300);
-/// What is left for a read of the journal, and for its answer, of the time that another node waits: it does not begin later. No
-/// more than that, as who is refused loses its place in the line, and the clients of this node keep theirs.
+/// The part of another node's timeout that is reserved for a journal read and its answer. The read does not begin with
+/// less time left. It is kept short because a refused read loses its place in line, while this node's own clients keep
+/// theirs.
 pub(crate) const TO_READ: Duration = Duration::from_millis(1500);
 pub(crate) const PAUSE: Duration = Duration::from_millis(50);
 /// How long an empty `basic.get` waits for the dead letters of its own session.

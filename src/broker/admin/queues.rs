@@ -1,4 +1,4 @@
-//! Queues as they are: their counts, their leaders, and the attributes that are in force.
+//! The current state of queues: their counts, leaders and effective attributes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,7 +13,7 @@ use crate::{
     metadata::QueueLocation,
 };
 
-/// A queue, as it is.
+/// The current state of a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueView {
     /// Its name.
@@ -22,11 +22,11 @@ pub struct QueueView {
     pub messages: u64,
     /// Its consumers.
     pub consumers: u32,
-    /// The node that leads its shard. Where there is none, its messages and consumers are not known, and count as 0.
+    /// The leader of its shard. Without one, the message and consumer counts are unknown and reported as 0.
     pub leader: Option<u64>,
     /// Its shard has no leader, or one whose majority is out of reach.
     pub waits: bool,
-    /// What is in force for it; none where it has neither attributes nor a policy.
+    /// Its effective settings; `None` if it has neither attributes nor a policy.
     pub effective: Option<Box<Effective>>,
 }
 
@@ -94,7 +94,7 @@ impl Admin {
         })?;
         let mut counted = Vec::new();
         for (shard, ids) in by_shard {
-            // One without a leader cannot be counted, and keeps nobody from hearing of the others.
+            // A leaderless shard cannot be counted, and must not block the report on the others.
             if shards.get(&shard).is_some_and(|view| view.leader.is_some()) {
                 counted.push(async move {
                     let counts = self.shards.count(shard, ids.clone(), false).await?;

@@ -1,4 +1,4 @@
-//! What the requests of the admin API share.
+//! State shared by the admin API's requests.
 
 use std::sync::Arc;
 

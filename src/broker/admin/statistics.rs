@@ -1,5 +1,4 @@
-//! A node in figures, as they are when it is asked. What is counted as messages pass is in `counters.rs`; the rest is found
-//! out here, by whoever asks.
+//! A snapshot of a node's statistics. Per-message counters are in `counters.rs`; the rest is computed here on request.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -9,12 +8,12 @@ use ferrymq_replication::GroupView;
 use super::Admin;
 use crate::{counters::Count, lifecycle::Phase, link::QueueCounts, metadata::CATALOGUE_GROUP, shard::ScrubFigures};
 
-/// A node in figures. All that is counted begins with 0 when it is started.
+/// A node's statistics. All counters are 0 when the node starts.
 #[derive(Debug, Clone, Default)]
 pub struct Statistics {
     /// It serves clients.
     pub serves: bool,
-    /// It is being filled anew, because its data was damaged.
+    /// It is being refilled because its data was damaged.
     pub damaged: bool,
     /// It leads the catalogue.
     pub leads_catalogue: bool,
@@ -28,7 +27,7 @@ pub struct Statistics {
     pub sessions: u64,
     /// Consumers of its clients, of queues and of logs.
     pub consumers: u64,
-    /// What it counted as messages passed.
+    /// Its message counters.
     pub messages: MessageCounts,
     /// Messages that died in the shards that it led.
     pub deaths: DeathCounts,
@@ -38,7 +37,7 @@ pub struct Statistics {
     pub logins_refused: u64,
     /// Publishers wait, because this node or another one is short of something.
     pub publishers_blocked: bool,
-    /// This node takes more memory than publishers may fill.
+    /// This node's memory use is above the high-water mark.
     pub short_of_memory: bool,
     /// There is no space on its disk for another segment of its journal.
     pub short_of_disk: bool,
@@ -52,11 +51,11 @@ pub struct Statistics {
     pub queues: QueueTotals,
     /// Its journal.
     pub journal: ferrymq_journal::Statistics,
-    /// What scrubbing has found in that.
+    /// What scrubbing has found in the journal.
     pub scrub: ScrubFigures,
 }
 
-/// What a node counted as messages passed between its clients and the cluster.
+/// Counts of the messages that passed between a node's clients and the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MessageCounts {
     /// Published by its clients.
@@ -67,17 +66,17 @@ pub struct MessageCounts {
     pub unroutable: u64,
     /// Confirmed to publishers: on disk at a majority of the mirrors.
     pub confirmed: u64,
-    /// Handed to its clients.
+    /// Delivered to its clients.
     pub delivered: u64,
     /// Their bytes.
     pub delivered_bytes: u64,
-    /// Those of them that had been handed out before.
+    /// Deliveries of messages that had been delivered before.
     pub redelivered: u64,
     /// Acknowledged, or sent to a client that acknowledges nothing.
     pub acknowledged: u64,
-    /// Given back to their queues.
+    /// Requeued.
     pub requeued: u64,
-    /// Not wanted, and not given back.
+    /// Rejected without requeueing.
     pub discarded: u64,
 }
 
@@ -116,24 +115,24 @@ pub struct ShardCounts {
     pub replicas: u64,
     /// Shards that it leads.
     pub led: u64,
-    /// How often it came to lead one.
+    /// How often it became a shard's leader.
     pub elections_won: u64,
-    /// Mirrors of shards that it leads, which miss or are not in sync.
+    /// Missing or out-of-sync mirrors of the shards that it leads.
     pub out_of_sync: u64,
-    /// Shards that it holds and that take nothing: it reaches no leader of them, or leads them without a majority.
+    /// Shards that it holds and that accept no writes: it cannot reach their leader, or leads them without a quorum.
     pub unavailable: u64,
-    /// Entries that the mirror furthest behind has not got, over the shards that it leads.
+    /// The largest lag of any mirror, in entries, over the shards that it leads.
     pub lag: u64,
 }
 
 /// Queues of the shards that a node leads: over all nodes, every queue counts once.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueTotals {
-    /// Queues that are no logs, and do not belong to a delayed exchange.
+    /// Queues that are not logs, and do not belong to a delayed exchange.
     pub queues: u64,
-    /// Messages in them that nobody holds.
+    /// Their messages that are ready for delivery.
     pub ready: u64,
-    /// Messages in them that were handed out, and are not settled.
+    /// Their messages that are delivered but not settled.
     pub unacknowledged: u64,
     /// Bytes of all messages in them.
     pub bytes: u64,
@@ -149,15 +148,15 @@ pub struct QueueTotals {
     pub outbound: u64,
 }
 
-/// Shards and queues of a node, one by one.
+/// A node's statistics per shard and per queue.
 #[derive(Debug, Clone, Default)]
 pub struct Objects {
     /// The shards that it leads.
     pub shards: Vec<LedShard>,
-    /// Queues and logs of these, by virtual host and name. None that belongs to one connection alone: their names are
-    /// new ones each time.
+    /// The queues and logs of those shards, by virtual host and name. Exclusive queues are omitted, because their names
+    /// keep changing.
     pub queues: Vec<QueueFigures>,
-    /// How many more there are, beyond the most that were asked for.
+    /// How many more queues exist beyond the requested limit.
     pub left_out: u64,
 }
 
@@ -166,9 +165,9 @@ pub struct Objects {
 pub struct LedShard {
     /// Its number; 0 is the catalogue.
     pub shard: u32,
-    /// Mirrors that miss or are not in sync.
+    /// Mirrors that are missing or out of sync.
     pub out_of_sync: u64,
-    /// Entries that the mirror furthest behind has not got.
+    /// The largest lag of any mirror, in entries.
     pub lag: u64,
 }
 
@@ -181,21 +180,22 @@ pub struct QueueFigures {
     pub name: String,
     /// It is a log: all of its messages count as ready, whoever read them.
     pub log: bool,
-    /// Messages that nobody holds.
+    /// Messages that are ready for delivery.
     pub ready: u64,
-    /// Messages that were handed out, and are not settled.
+    /// Messages that are delivered but not settled.
     pub unacknowledged: u64,
     /// Consumers, on all nodes; not those of a log.
     pub consumers: u64,
 }
 
 impl Admin {
-    /// This node in figures. Takes the lock of every shard that it leads once, for as long as it takes to go through its
-    /// queues: call it where blocking is allowed.
+    /// Returns this node's statistics. Locks each shard that it leads once while it scans the shard's queues, so call
+    /// it only where blocking is allowed.
     pub(crate) fn statistics(&self) -> Statistics {
         let peers = self.peers.links.peers();
         let (short_of_memory, short_of_disk) = (self.local.is_over_high_water(), self.local.store.is_short_of_space());
-        // Before the others, whose locks are held until all of them are there: logins and publishers would wait for every shard.
+        // Compute these first. The locks taken below are held until the whole struct is built, so logins and publishers
+        // would wait for every shard.
         let (shards, queues, journal) =
             (self.shard_counts(), self.queue_totals(), self.local.store.journal_statistics());
         let transactions = self.transaction_counts();
@@ -296,7 +296,7 @@ impl Admin {
         leader.is_some_and(|peer| peer.is_reachable())
     }
 
-    /// Mirrors of a shard that this node leads, which are to be there and are not in sync.
+    /// Counts the expected replicas that are not in sync, for a shard that this node leads.
     fn out_of_sync(&self, shard: u32, view: &GroupView) -> u64 {
         let placed =
             self.catalogue.read(|catalogue| catalogue.records.shards.get(&shard).map(|it| it.placed_on.clone()));
@@ -316,7 +316,8 @@ impl Admin {
         totals
     }
 
-    /// The shards that this node leads, and their queues whose names begin with a prefix, one by one.
+    /// Returns statistics for each shard that this node leads, and for each of their queues whose name starts with
+    /// `prefix`.
     pub(crate) fn objects(&self, prefix: &str, most: usize) -> Objects {
         let led: BTreeMap<u32, GroupView> =
             self.group_views().into_iter().filter(|(_, view)| view.leadership.leading).collect();
@@ -335,10 +336,10 @@ impl Admin {
         for (shard, queues) in by_shard {
             let Some(replica) = self.replicas.get(shard) else { continue };
             let state = replica.group.machine();
-            // One by one: a queue of which it is open whether it stays takes no others along.
+            // Count one by one, so that a queue whose deletion is undecided does not hide the others.
             counts.extend(queues.into_iter().filter_map(|queue| Some((queue, state.count(&[queue])?.pop()?))));
         }
-        // One whose shard has just got another leader is left to that.
+        // A queue whose shard has just changed leader is left to the new leader.
         let counted = found.into_iter().filter_map(|(_, queue, named)| {
             let QueueCounts { ready, messages, consumers } = counts.get(&queue).copied()?;
             let unacknowledged = messages.saturating_sub(ready);
@@ -348,8 +349,8 @@ impl Admin {
         objects
     }
 
-    /// Queues of these shards by virtual host and name: shard, number, and what they are called; and how many more there
-    /// are.
+    /// Returns the shard, id and names of up to `most` queues in `shards`, ordered by virtual host and name, and how
+    /// many more there are.
     fn queues_of(
         &self,
         shards: &BTreeMap<u32, GroupView>,

@@ -1,4 +1,4 @@
-//! The list of all topics, which the operator follows.
+//! The list of all topics, which the operator watches.
 
 use std::{num::NonZeroUsize, ops::Bound, time::Duration};
 
@@ -8,36 +8,37 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Admin, TopicRefusal, TopicView};
 
-/// How long it takes at most until somebody who waits for a change is answered.
+/// The maximum duration of a long poll.
 const TELL_WITHIN: Duration = Duration::from_secs(5);
-/// How long after one look for changes the next one is.
+/// The delay between two checks for changes.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// How long others have the catalogue between two comparisons. Its lock is not fair: who takes it again at once keeps it.
+/// The pause between two comparisons, to let others use the catalogue. Its lock is not fair, so relocking at once would
+/// starve them.
 const LEFT_TO_OTHERS: Duration = Duration::from_millis(1);
 
 /// All topics.
 #[derive(Debug, Clone)]
 pub struct TopicList {
-    /// Another one after a topic was declared, removed, or changed by a protocol.
+    /// Changes when a topic is declared, removed, or changed through a protocol.
     pub version: String,
-    /// As they are.
+    /// The topics' current state.
     pub topics: Vec<TopicView>,
-    /// There are more after the last of them.
+    /// More topics follow this page.
     pub more: bool,
 }
 
-/// A part of all topics, in the order of their virtual hosts and names.
+/// A page of topics, ordered by virtual host and name.
 #[derive(Debug, Clone, Default)]
 pub struct TopicPage {
-    /// Virtual host and name of the topic that it begins after; none: with the first one.
+    /// The virtual host and name of the topic after which the page starts; `None` starts at the first.
     pub after: Option<(String, String)>,
-    /// The most topics of it; none: all.
+    /// The maximum number of topics; `None` means all.
     pub limit: Option<NonZeroUsize>,
 }
 
 impl Admin {
     pub(crate) async fn topic_list(&self, page: TopicPage) -> Result<TopicList, TopicRefusal> {
-        // Who finds a topic with an earlier owner takes it over, and declares again what that one had.
+        // A caller that sees a topic with an earlier owner takes it over, and repeats that owner's declaration.
         self.catalogue.catch_up_unless_cut_off().await?;
         self.compare_topics().await?;
         let begin = page.after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -50,7 +51,7 @@ impl Admin {
         Ok(TopicList { version: version_text(version), topics: self.topic_views(specs).await?, more })
     }
 
-    /// A part of the topics as soon as the version of all is not this one any more.
+    /// Returns a page of topics as soon as the list's version differs from `version`, or the long poll times out.
     pub(crate) async fn topic_list_after(&self, version: &str, page: TopicPage) -> Result<TopicList, TopicRefusal> {
         let until = Instant::now() + TELL_WITHIN;
         let Some(open) = self.catalogue.replica.get() else { return self.topic_list(page).await };
@@ -68,8 +69,8 @@ impl Admin {
         }
     }
 
-    /// Compares the topics that have changed, a few at a time: all have after a start, or when an exchange goes that all are
-    /// bound to.
+    /// Compares the changed topics, a few at a time. All count as changed after a start, or when an exchange that all
+    /// are bound to is deleted.
     async fn compare_topics(&self) -> Result<(), Refusal> {
         let mut first = (String::new(), String::new());
         while let Some(next) = self.catalogue.read(|catalogue| catalogue.compare_topics_from(first))? {

@@ -1,4 +1,4 @@
-//! Whether the names and numbers of a topic can be, whatever the cluster has.
+//! Validates a topic's names and counts, independently of the cluster's state.
 
 use ferrymq_catalogue::{MOST_OF_A_TOPIC, MOST_PARTITIONS, partition_name};
 use ferrymq_core::{ExchangeName, QueueName, RoutingKey};

@@ -1,5 +1,5 @@
-//! Whether there is memory for the bindings of a topic: docs/decisions/0019-one-budget-of-memory.md. The catalogue cannot refuse
-//! them by itself: it does the same on all nodes, whatever memory each has.
+//! Checks that there is memory for a topic's bindings: docs/decisions/0019-one-budget-of-memory.md. The catalogue
+//! cannot refuse them itself, because it must act the same on all nodes, whatever memory each has.
 
 use std::{
     collections::BTreeMap,
@@ -12,26 +12,29 @@ use tokio::time::Instant;
 
 use super::{Admin, TopicRefusal};
 
-/// The part of the memory of a node beyond which topics add only little to the bindings: twice that of clients, who cannot use it up.
+/// Divisor of a node's memory. Once bindings exceed that share, topics may make only small additions. It is twice the
+/// clients' share, so they cannot use it up.
 const FOR_TOPICS: u64 = 2;
-/// The part of that memory up to which what a declaration adds is little: some 7,000 plain bindings for each GiB.
+/// Divisor of that memory up to which an addition counts as small: about 7,000 plain bindings per GiB.
 const LITTLE: u64 = 256;
-/// The part of it that there is beyond [`FOR_TOPICS`] for those that add little: a few large topics are not to keep all others from
-/// being made or replaced. With the exchanges and queues of clients, it is all still below the high-water mark.
+/// Divisor for the share beyond [`FOR_TOPICS`] that is reserved for small additions, so that a few large topics cannot
+/// keep all others from being created or replaced. With the clients' exchanges and queues, the total is still below the
+/// high-water mark.
 const RESERVE: u64 = 8;
-/// How long a declaration keeps its room where it gets no answer: it may be in the log though nobody waits for it any more.
+/// How long an unanswered declaration keeps its reservation. It may be in the log although nobody waits for it any
+/// more.
 const KEPT_FOR: Duration = Duration::from_secs(60);
 const MIB: u64 = 1 << 20;
 
-/// By virtual host and name of a topic: bytes, and since when.
+/// Reserved bytes and the time of reservation, by virtual host and topic name.
 type Taken = BTreeMap<(String, String), (u64, Instant)>;
 
-/// The room of declarations that are on their way to the catalogue, which counts the others.
+/// Memory reserved for declarations in flight. The catalogue accounts for the applied ones.
 #[derive(Default)]
 pub(crate) struct TopicRoom(Mutex<Taken>);
 
 impl TopicRoom {
-    /// The catalogue has answered a declaration.
+    /// Releases a reservation once the catalogue has answered the declaration.
     pub(crate) fn give_back(&self, topic: &TopicSpec) {
         self.taken().remove(&key_of(topic));
     }
@@ -42,9 +45,10 @@ impl TopicRoom {
 }
 
 impl Admin {
-    /// Sets memory aside for what a declaration adds, in the place of what an earlier attempt has.
+    /// Reserves memory for what a declaration adds, replacing an earlier attempt's reservation.
     pub(super) fn take_room_for(&self, topic: &TopicSpec) -> Result<(), TopicRefusal> {
-        // Held while the catalogue is read: no other declaration is missed in both.
+        // Hold the lock while reading the catalogue, so that every other declaration is counted in at least one of the
+        // two.
         let mut taken = self.topic_room.taken();
         let (growth, there) = self.catalogue.read(|catalogue| (catalogue.growth_by(topic), catalogue.binding_bytes))?;
         if growth == 0 {

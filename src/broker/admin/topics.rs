@@ -1,4 +1,4 @@
-//! Topics: what the admin API declares, removes and asks of them.
+//! Declares, removes and inspects topics for the admin API.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -21,7 +21,7 @@ use crate::{
     refusal::refusal_of,
 };
 
-/// How long a removal waits for a count. Whoever asks waits longer: the topic may have to be made whole after it.
+/// How long a removal waits for a count. The caller's timeout is longer, because the topic may need repair afterwards.
 const COUNTED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A topic, as it is declared.
@@ -31,30 +31,30 @@ pub struct Topic {
     pub virtual_host: String,
     /// Its name, and its exchange's.
     pub name: String,
-    /// Who declares it, for people.
+    /// The owner's display name.
     pub owner_name: String,
-    /// Who declares it.
+    /// The owner's unique id.
     pub owner_uid: String,
-    /// Take what is there already, where it is what was declared.
+    /// Adopts existing objects if they match the declaration.
     pub adopt: bool,
     /// How its exchange routes.
     pub kind: ExchangeKind,
     /// Mirrors of its queues.
     pub mirrors: Option<u8>,
-    /// What is routed to its queues from other exchanges.
+    /// Bindings from other exchanges to its queues.
     pub bindings: Vec<Binding>,
     /// Its queues.
     pub queues: Vec<QueueInTopic>,
-    /// What it keeps of what is published to it, where it does.
+    /// The log that retains its published messages, if any.
     pub log: Option<TopicLog>,
 }
 
-/// What a topic keeps of what is published to it.
+/// How a topic retains its published messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicLog {
-    /// Logs that share its messages, by their keys. Each is a queue `<topic>-<number>`, counted from 0.
+    /// The number of logs over which messages are spread by key. Each is a queue `<topic>-<number>`, counted from 0.
     pub partitions: NonZeroU32,
-    /// How long and how much of each is kept.
+    /// The age and size limits of each partition.
     pub retention: LogDeclaration,
 }
 
@@ -78,16 +78,16 @@ pub struct QueueInTopic {
     pub attributes: QueueAttributes,
 }
 
-/// A topic, as it is.
+/// The current state of a topic.
 #[derive(Debug, Clone)]
 pub struct TopicView {
-    /// What was declared last.
+    /// The latest declaration.
     pub topic: Topic,
-    /// What differs from it, as a sentence; empty where nothing does.
+    /// A sentence on how the actual state differs from the declaration; empty if it does not.
     pub drift: String,
     /// Every shard of its queues has a leader, and all of its mirrors.
     pub replicated: bool,
-    /// The fewest mirrors that one of its queues or partitions has, where those are fewer than it asks for.
+    /// The lowest mirror count among its queues and partitions, if that is below the requested count.
     pub fewer_mirrors: Option<u8>,
     /// Its queues.
     pub queues: Vec<QueueView>,
@@ -98,19 +98,20 @@ pub struct TopicView {
 /// Why a topic was not declared or removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TopicRefusal {
-    /// What was sent makes no sense, or is more than there is memory for.
+    /// The request is invalid, or needs more memory than is available.
     #[error("{0}")]
     Invalid(String),
     /// Another owner has it.
     #[error("it belongs to {owner}")]
     Owned {
-        /// Who.
+        /// The current owner.
         owner: String,
     },
-    /// It is there already, and is something else, or was not to be adopted.
+    /// An object already exists, and it differs or adoption is not allowed.
     #[error("{0}")]
     Incompatible(String),
-    /// Something that it needs is not there. Where that is an exchange of its bindings, the rest of it is declared.
+    /// A required object does not exist. If it is the source exchange of a binding, the rest of the topic is still
+    /// declared.
     #[error("{0}")]
     NotFound(String),
     /// It has messages.
@@ -121,7 +122,7 @@ pub enum TopicRefusal {
         /// How many.
         messages: u64,
     },
-    /// Not now.
+    /// Temporarily impossible.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -140,7 +141,7 @@ impl Admin {
         mut seen: Option<u64>,
     ) -> Result<TopicView, TopicRefusal> {
         check_names(&topic)?;
-        // What was declared before decides what goes now.
+        // The previous declaration determines what is deleted now.
         self.catalogue.catch_up().await?;
         let (spec, missing) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(&spec_of(&topic)))?;
         let (log, attributes) = (topic.log.map(log_of), attributes_of(&topic));
@@ -198,11 +199,12 @@ impl Admin {
         self.create_queues_of(&spec).await.map(Ok).map_err(TopicRefusal::from)
     }
 
-    /// Deletes queues that an earlier declaration had and this one has not, where they are empty, nobody else has bound
-    /// them, and they are not `moving` to another topic. The others stay, and are nobody's.
+    /// Deletes the queues that the new declaration drops, if they are empty, nobody else has bound them, and they are
+    /// not `moving` to another topic. The others stay, without an owner.
     ///
-    /// All else of the new declaration counts first: it may be refused, and what is published meanwhile needs its queues. Those
-    /// that go are the topic's until then: no other one adopts them, and whoever declares it again finishes what was interrupted.
+    /// The rest of the new declaration is applied first: it may be refused, and concurrent publishes need its queues.
+    /// The dropped queues belong to the topic until they are deleted, so no other topic adopts them, and declaring it
+    /// again finishes an interrupted deletion.
     async fn delete_left_out(
         &self,
         spec: &TopicSpec,
@@ -236,16 +238,19 @@ impl Admin {
         Ok(Ok(()))
     }
 
-    /// Whether a queue that is taken out of a topic stays: it has messages, or the routing of somebody else rests on it.
+    /// Whether a queue that is dropped from a topic stays, because it has messages or somebody else's routing depends
+    /// on it.
     ///
-    /// Consumers do not keep it: they are told that it goes, and would not be told that nothing leads to it any more.
+    /// Consumers do not keep it: they are notified of a deletion, but would not learn that nothing routes to it any
+    /// more.
     fn stays(&self, spec: &TopicSpec, queue: &QueueLocation, counted: &HashMap<u64, u64>) -> Result<bool, Refusal> {
         let has_messages = counted.get(&queue.id.get()).is_some_and(|messages| *messages > 0);
         self.catalogue.read(|catalogue| has_messages || catalogue.is_bound_by_others(spec, queue.id))
     }
 
-    /// The messages of queues, by their numbers; without those whose leader does not say so in time. By one question to each shard,
-    /// all at a time: each attempt begins anew, and would not get past a question for each queue, or a deletion that is denied.
+    /// Returns message counts by queue id, omitting queues whose leader does not answer in time. Sends one request per
+    /// shard, concurrently: each attempt starts over, and would never finish with a request, or a denied deletion, per
+    /// queue.
     async fn messages_in(&self, queues: &[QueueLocation]) -> HashMap<u64, u64> {
         let mut asked = Vec::new();
         for (shard, ids) in by_shard(queues.iter().map(|queue| (queue.shard, queue.id.get()))) {
@@ -260,13 +265,13 @@ impl Admin {
         answers.into_iter().flatten().collect()
     }
 
-    /// By one request to each shard, all at a time. Whoever asks waits some seconds only, and each attempt begins anew: with one
-    /// commit after the other, none would get to what comes behind this.
+    /// Sends one request per shard, concurrently. The caller waits only a few seconds and each attempt starts over, so
+    /// with sequential commits no attempt would reach the later steps.
     async fn create_queues_of(&self, spec: &TopicSpec) -> Result<(), Refusal> {
         let mut created = Vec::new();
         for (shard, queues) in by_shard(self.queues_of_topic(spec)?.iter().map(|queue| (queue.shard, queue.id))) {
             created.push(async move {
-                // What an earlier attempt has put may wait still, for a leader: no more is to gather behind it.
+                // An earlier attempt's requests may still be waiting for a leader. Do not pile up more behind them.
                 self.shards.until_taken_effect(shard).await?;
                 self.shards.create_in_shard(shard, &queues).await
             });
@@ -274,7 +279,7 @@ impl Admin {
         try_join_all(created).await.map(|_| ())
     }
 
-    /// The queues and partitions of a topic that are there.
+    /// Returns a topic's existing queues and partitions.
     fn queues_of_topic(&self, spec: &TopicSpec) -> Result<Vec<QueueLocation>, Refusal> {
         self.catalogue.read(|catalogue| {
             let names = catalogue.own_queues(spec).into_iter().chain(catalogue.own_partitions(spec));
@@ -287,7 +292,7 @@ impl Admin {
         view.ok_or_else(|| TopicRefusal::Unavailable("the topic was not looked at".into()))
     }
 
-    /// Topics as they are. However many they are, each node and each shard is asked once.
+    /// Returns the current state of the topics. Asks each node and each shard once, regardless of the number of topics.
     pub(super) async fn topic_views(&self, specs: Vec<TopicSpec>) -> Result<Vec<TopicView>, TopicRefusal> {
         let found: Vec<Found> =
             self.catalogue.read(|catalogue| specs.into_iter().map(|spec| Found::of(catalogue, spec)).collect())?;
@@ -317,7 +322,7 @@ impl Admin {
         only_if_empty: bool,
         queues: Option<&[String]>,
     ) -> Result<(), TopicRefusal> {
-        // One that this node has not heard of is not gone: whoever asks lets go of it for good.
+        // A topic that this node does not know yet must not count as gone, because the caller then forgets it for good.
         self.catalogue.catch_up().await?;
         let key = (host.to_owned(), name.to_owned());
         let found = self.catalogue.read(|catalogue| {
@@ -334,13 +339,13 @@ impl Admin {
             }
             deleted?;
             self.unbind_left_out(&spec, &left_out).await?;
-            // Behind its queues, so that nothing that is published to it goes nowhere while one of them stays.
+            // Delete the exchange after the queues, so that no publish becomes unroutable while one of them remains.
             if self.catalogue.read(|catalogue| catalogue.has_own_exchange(&spec))? {
                 let (virtual_host, name) = (host.to_owned(), name.to_owned());
                 self.catalogue.propose(Command::DeleteExchange { virtual_host, name, if_unused: false }).await?;
             }
         }
-        // Also where it is not there: its declaration may be held up somewhere, and is refused behind this.
+        // Propose this even if the topic does not exist, so that a delayed declaration is refused after it.
         let (virtual_host, name, owner_uid) = (host.to_owned(), name.to_owned(), owner_uid.to_owned());
         match self.catalogue.propose(Command::RemoveTopic { virtual_host, name, owner_uid, delete: false }).await? {
             Answer::Denied(why) => Err(TopicRefusal::Unavailable(refusal_of(why, host).to_string())),
@@ -348,9 +353,9 @@ impl Admin {
         }
     }
 
-    /// A topic stays: the queues that this removal took, or one that was interrupted, were empty, and are there again.
+    /// Repairs a topic that stays: recreates the empty queues that this removal, or an interrupted one, has deleted.
     async fn make_whole(&self, spec: &TopicSpec) -> Result<(), TopicRefusal> {
-        // Another removal may have come to its end meanwhile.
+        // Another removal may have finished meanwhile.
         self.catalogue.catch_up().await?;
         let mut seen = Some(self.catalogue.applied_index());
         let key = (spec.virtual_host.clone(), spec.name.clone());
@@ -362,7 +367,8 @@ impl Admin {
         if !lacks_some {
             return Ok(());
         }
-        // An exchange that is gone, as one that went with the binding of a deleted queue, would have all of it denied.
+        // A missing exchange, such as one that was removed with a deleted queue's binding, would get the whole
+        // declaration denied.
         let (possible, _) = self.catalogue.read(|catalogue| catalogue.without_missing_sources(spec))?;
         let attributes = self.catalogue.read(|catalogue| catalogue.topic_attributes(spec).clone())?;
         if let Err(why) = self.declare_spec(possible, log, attributes, &mut seen).await? {
@@ -371,8 +377,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Deletes the queues of a topic. Where only those that are empty may go, it begins only if all are. Those that are
-    /// left out may [stay](Self::stays), and hold nothing up by that.
+    /// Deletes the queues of a topic. With `if_empty`, it starts only if all are empty. Queues in `left_out` may
+    /// [stay](Self::stays) without blocking the removal.
     async fn delete_queues_of(
         &self,
         spec: &TopicSpec,
@@ -403,34 +409,35 @@ impl Admin {
             if may_stay && self.stays(spec, &queue, &counted)? {
                 continue;
             }
-            // Each may take long. Where the topic was given up meanwhile, the rest may be the next one's.
+            // Each deletion may take long. If the topic was released meanwhile, the remaining queues may belong to its
+            // successor.
             if !self.catalogue.read(|catalogue| catalogue.has_topic(spec))? {
                 break;
             }
             let deletion =
                 self.shards.delete_queue(&queue, Only { if_empty: if_empty || may_stay, if_unused: false }).await?;
             if !may_stay && let Deletion::NotEmpty { messages } = deletion {
-                // Somebody was quicker.
+                // A message arrived after the count.
                 return Err(TopicRefusal::NotEmpty { queue: queue.name, messages });
             }
         }
         Ok(())
     }
 
-    /// Queues that stay when their topic goes get no more of what it had bound them to: nobody would ever take that away.
+    /// Removes the topic's bindings from the queues that outlive it, because nobody else would ever remove them.
     async fn unbind_left_out(&self, spec: &TopicSpec, left_out: &BTreeSet<String>) -> Result<(), Refusal> {
         for binding in self.catalogue.read(|catalogue| catalogue.bindings_from_others(spec, left_out))? {
             if !self.catalogue.read(|catalogue| catalogue.has_topic(spec))? {
                 break;
             }
-            // Denied only where the queue or the exchange is gone, and the binding with it.
+            // This is denied only if the queue or the exchange is gone, and the binding with it.
             self.catalogue.propose(Command::Unbind { virtual_host: spec.virtual_host.clone(), binding }).await?;
         }
         Ok(())
     }
 }
 
-/// The queues of each shard, in the order in which they come.
+/// Groups `queues` by shard, keeping their order.
 fn by_shard<Id>(queues: impl Iterator<Item = (u32, Id)>) -> BTreeMap<u32, Vec<Id>> {
     let mut by_shard: BTreeMap<u32, Vec<Id>> = BTreeMap::new();
     for (shard, id) in queues {

@@ -8,11 +8,11 @@ use ferrymq_core::{Refusal, VirtualHostName};
 use super::Admin;
 use crate::refusal::refusal_of;
 
-/// The most bytes of a user's name, and of a password.
+/// The maximum bytes of a user name or a password.
 const MOST_BYTES: usize = 255;
 /// The most virtual hosts that a user may have permissions on.
 const MOST_PERMISSIONS: usize = 64;
-/// Bytes of permissions with which a part of the list of users ends: 256 of the largest users would be 50 MB.
+/// A page of the user list ends after this many bytes of permissions. 256 of the largest users would be 50 MB.
 const PART_BYTES: usize = 512 << 10;
 
 /// A user, as it is declared.
@@ -20,15 +20,15 @@ const PART_BYTES: usize = 512 << 10;
 pub struct User {
     /// Its name.
     pub name: String,
-    /// Who declares it, for people.
+    /// The owner's display name.
     pub owner_name: String,
-    /// Who declares it.
+    /// The owner's unique id.
     pub owner_uid: String,
     /// Its password; kept only as a hash.
     pub password: String,
-    /// What its owner calls this state of the password: where it is the one that is kept, the password is not looked at.
+    /// The owner's version label for the password. If it equals the stored one, the password is ignored.
     pub password_version: String,
-    /// What it may do; nothing where there is none.
+    /// Its permissions. Without any, it may do nothing.
     pub permissions: Vec<UserPermission>,
     /// Its limits and topic permissions.
     pub limits: UserLimits,
@@ -47,23 +47,23 @@ pub struct UserPermission {
     pub read: String,
 }
 
-/// A user, as it is.
+/// The current state of a user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserView {
     /// Its name.
     pub name: String,
-    /// What was declared; none of a user that the cluster was formed with, which may do everything.
+    /// The declaration; `None` for a superuser that the cluster was formed with.
     pub declared: Option<UserDeclared>,
 }
 
-/// What was declared of a user.
+/// A user's stored declaration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserDeclared {
-    /// Who declared it, for people; empty where it is nobody's any more.
+    /// The owner's display name; empty if the user no longer has an owner.
     pub owner_name: String,
-    /// Who declared it.
+    /// The owner's unique id.
     pub owner_uid: String,
-    /// What its owner called its password; empty where nobody may log in as this user until somebody declares it.
+    /// The owner's version label for the password; empty if the user is locked until it is declared again.
     pub password_version: String,
     /// What it may do.
     pub permissions: Vec<UserPermission>,
@@ -74,13 +74,13 @@ pub struct UserDeclared {
 /// Why a user was not declared or removed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UserRefusal {
-    /// What was sent makes no sense.
+    /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// Another owner has it.
     #[error("it belongs to {owner}")]
     Owned {
-        /// Who.
+        /// The current owner.
         owner: String,
     },
     /// The cluster was formed with it.
@@ -89,13 +89,13 @@ pub enum UserRefusal {
         /// The user.
         name: String,
     },
-    /// A virtual host that it names is not there.
+    /// A virtual host that it names does not exist.
     #[error("there is no virtual host '{name}'")]
     NoVirtualHost {
         /// The virtual host.
         name: String,
     },
-    /// Not now.
+    /// Temporarily impossible.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -122,7 +122,7 @@ impl Admin {
         check(&user)?;
         let (password, limits) = (user.password.clone(), user.limits.clone());
         let spec = spec_of(user);
-        // Where this copy is behind, it may be what was declared before the last time.
+        // A stale local catalogue may match the request although a later declaration has replaced it.
         self.catalogue.catch_up().await?;
         let (kept, has_limits) = self.catalogue.read(|catalogue| {
             (catalogue.declared_user(&spec.name).cloned(), *catalogue.user_limits(&spec.name) == limits)
@@ -149,7 +149,8 @@ impl Admin {
         after: Option<&str>,
         limit: Option<NonZeroUsize>,
     ) -> Result<(Vec<UserView>, bool), UserRefusal> {
-        // Who finds a user missing, or with an earlier password, declares it: perhaps with a password that was replaced.
+        // A caller that sees a missing user or an old password declares the user again, possibly with a password that
+        // has been replaced.
         self.catalogue.catch_up_unless_cut_off().await?;
         let begin = after.map_or(Bound::Unbounded, Bound::Excluded);
         let part = self.catalogue.read(|catalogue| {
@@ -181,8 +182,8 @@ impl Admin {
         }
     }
 
-    /// Makes the user that may do everything, or gives it a new password. The one before it goes, and so do its sessions: whoever
-    /// was to lose his rights has none left. Gives its stamp.
+    /// Creates the superuser, or changes its password. Removes the previous superuser and its sessions, so that no
+    /// revoked access remains. Returns the user's stamp.
     pub(crate) async fn put_user(
         &self,
         name: String,

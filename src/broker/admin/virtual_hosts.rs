@@ -16,7 +16,7 @@ use crate::refusal::refusal_of;
 /// How long a deletion waits for the shards. A client of the admin API waits five seconds in all.
 const SHARDS_WITHIN: Duration = Duration::from_secs(3);
 
-/// A virtual host, as it is.
+/// The current state of a virtual host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostView {
     /// Its name.
@@ -27,7 +27,7 @@ pub struct HostView {
     pub managed: bool,
     /// How many queues it has, without those of delayed exchanges.
     pub queues: u64,
-    /// Its policies, the one that wins first, and whether the cluster's spec has put each.
+    /// Its policies in order of precedence, each with whether the cluster's spec manages it.
     pub policies: Vec<(Policy, bool)>,
 }
 
@@ -76,7 +76,7 @@ impl Admin {
     /// Carries out a command for virtual hosts or policies. One that changes nothing is not written, so it raises no level.
     pub(crate) async fn change_hosts(&self, command: Command, seen: Option<u64>) -> Result<(), HostRefusal> {
         self.catalogue.catch_up().await?;
-        // A deletion that is held up must not take a virtual host that was created again meanwhile.
+        // A delayed deletion must not remove a virtual host that was created again meanwhile.
         let mut seen = seen.or(Some(self.catalogue.applied_index()));
         let unchanged = || self.catalogue.read(|catalogue| catalogue.answer_if_unchanged(&command));
         if let Some(answer) = unchanged()? {
@@ -88,7 +88,7 @@ impl Admin {
             tokio::task::yield_now().await;
         }
         let answer = match self.catalogue.propose_as_seen(command.clone(), &mut seen).await? {
-            // What came first may be an earlier attempt, whose answer was lost.
+            // The overtaking change may be an earlier attempt whose reply was lost.
             overtaken @ Answer::Denied(Denied::Overtaken) => unchanged()?.unwrap_or(overtaken),
             answer => answer,
         };

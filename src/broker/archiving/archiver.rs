@@ -1,4 +1,4 @@
-//! How far the log of each group that this node leads is archived, and the next part of it.
+//! Tracks the archiving progress of each group that this node leads, and writes the next part of its log.
 
 use std::{
     collections::HashMap,
@@ -31,7 +31,7 @@ use super::{
 
 /// The most parts of a group's log that are written before others have their turn.
 const PARTS_IN_TURN: usize = 32;
-/// How long entries wait for others to be archived with them.
+/// How long entries wait to be batched with later ones.
 const GATHER: Duration = Duration::from_secs(1);
 /// Groups whose logs are archived at a time, so that memory stays bounded.
 const LOGS_AT_A_TIME: usize = 2;
@@ -43,23 +43,25 @@ pub(crate) struct Archiver {
     most_held_bytes: AtomicU64,
     pub(super) contact: Contact,
     places: Mutex<HashMap<u32, Place>>,
-    /// Apart from the places, which a step writes back as it has them. Locked behind those where both are.
+    /// Separate from `places`, which a step overwrites with its own copy. Lock `places` first if both are needed.
     backlogs: Mutex<Backlogs>,
-    /// When each group's log had a turn last that no pause took from it.
+    /// When each group's log last had a turn that was not skipped for a pause.
     served_at: Mutex<HashMap<u32, Instant>>,
-    /// Turns of those who archive a log.
+    /// Permits for archiving a log.
     logs: Semaphore,
-    /// The turn of who writes a base where there is a gap, which takes as long as that is large: other logs go on meanwhile.
+    /// The permit for writing a gap's base, which takes time proportional to its size. Other logs continue meanwhile.
     gaps: Semaphore,
-    /// The turn of who renews one: the log of a shard with a gap does not wait for that.
+    /// The permit for renewing a base. It is separate, so that a log with a gap does not wait for a renewal.
     renewals: Semaphore,
-    /// Changes as long as a base gets on, of whichever shard, or what a backup waits for: a backlog, a digest, a leader that applies.
+    /// Changes while any shard's base makes progress, or anything that a backup waits for: a backlog, a digest, a
+    /// leader applying entries.
     progress: AtomicU64,
-    /// Held by who makes a backup; by nobody else while it is looked at what the backups need, and the rest goes.
+    /// Running backups hold this shared. A prune holds it exclusively while it determines what they need and withdraws
+    /// the rest.
     pub(crate) needs: RwLock<()>,
     pub(crate) prunes: Prunes,
     pub(super) astray: AstrayShards,
-    /// What was counted.
+    /// The accumulated statistics.
     figures: Mutex<ArchiveFigures>,
     /// Changes whenever something was archived.
     changes: watch::Sender<u64>,
@@ -87,7 +89,7 @@ impl Archiver {
         }
     }
 
-    /// The archive, opened anew after it failed.
+    /// Returns the archive, and reopens it after a failure.
     pub(crate) async fn archive(&self) -> Result<Archive, ArchivingError> {
         self.contact.archive().await
     }
@@ -99,31 +101,31 @@ impl Archiver {
         ArchiveFigures { lag, failing, reached, ..locked(&self.figures).clone() }
     }
 
-    /// Since when the oldest entry waits that is not archived.
+    /// Returns since when the oldest unarchived entry has been waiting.
     fn waits_since(&self) -> Option<Instant> {
         let places = self.places();
         let backlogs = locked(&self.backlogs);
-        // All of a group waits as long as it is not known where its archive ends.
+        // Until the end of a group's archive is known, its whole log counts as waiting.
         let next = |group: &u32| places.get(group).map_or(0, |place| place.next);
         let seen = backlogs.all_led().filter_map(|(group, backlog)| backlog.since(next(group)));
-        // What cannot be restored for want of a base does not count as archived.
+        // Entries that lack a base cannot be restored, so they do not count as archived.
         let owed = places.values().filter_map(Place::owed).map(|owed| owed.since);
         seen.chain(places.values().filter_map(|place| place.waits_since)).chain(owed).min()
     }
 
-    /// A group that this node leads is applied up to this entry now. To be said also while its step is under way, which may
-    /// wait long for its turn.
+    /// Records the applied index of a group that this node leads. Call it even while the group's step is in flight,
+    /// which may wait long for its turn.
     pub(crate) fn note_applied(&self, group: u32, applied: u64, now: Instant) {
         let next = self.places().get(&group).map_or(0, |place| place.next);
         locked(&self.backlogs).of_led(group).note(applied, next, now);
     }
 
-    /// All groups that others lead: each with the entry up to which it is applied here now, and the one from which it is held.
+    /// Records all groups that other nodes lead, each with its local applied index and its first retained entry.
     pub(crate) fn note_followed(&self, groups: &[(u32, u64, u64)], now: Instant) {
         locked(&self.backlogs).follow(groups, now);
     }
 
-    /// What changes whenever something was archived.
+    /// Returns a receiver that is notified whenever something was archived.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
@@ -132,18 +134,19 @@ impl Archiver {
         locked(&self.places)
     }
 
-    /// A base got on, or what a backup waits for.
+    /// Records progress of a base, or of something that a backup waits for.
     pub(super) fn gets_on(&self) {
         self.progress.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// What changes as long as one of these gets on. Others wait for that: for their turn, or for the log behind it.
+    /// Returns the progress counter. Other jobs depend on that progress: they wait for their turn, or for the log after
+    /// a base.
     pub(crate) fn progress(&self) -> u64 {
         self.progress.load(Ordering::Relaxed)
     }
 
-    /// Says whose archive it is, and since when. So it is found out at once whether it is within reach and, where it is new,
-    /// whether anything can be written there.
+    /// Writes the record of which cluster owns the archive, and since when. This shows at once whether the archive is
+    /// reachable and, if it is new, writable.
     pub(crate) async fn begin(&self, cluster_id: &str, now: u64) -> bool {
         let begun = self.try_begin(cluster_id, now).await;
         self.contact.note(begun).is_some()
@@ -155,7 +158,7 @@ impl Archiver {
         let archive = self.archive().await?;
         let there = archive.put_cluster(&record).await.map_err(with_advice)?;
         if there.cluster_id == record.cluster_id {
-            // Nothing waits for this: a store may refuse in any way what is there already, by a policy or a lock.
+            // A failure here blocks nothing: a store may refuse an overwrite in any way, by a policy or a lock.
             let writes_over = archive.writes_over().await.unwrap_or_else(|error| {
                 tracing::info!(%error, "whether the store knows conditional writes (If-None-Match) was not found out");
                 false
@@ -177,13 +180,13 @@ impl Archiver {
         )))
     }
 
-    /// When a group's log was served last, whatever came of it. Steps are to begin in this order: one that fails pauses all that
-    /// are behind it, which must not be the same ones each time.
+    /// Returns when a group's log last had a turn, whatever the outcome. Steps must start in this order: a failure
+    /// pauses all later steps, and those must not be the same ones each time.
     pub(crate) fn served_at(&self, group: u32) -> Option<Instant> {
         locked(&self.served_at).get(&group).copied()
     }
 
-    /// Archives what is to be archived of a group that this node leads.
+    /// Archives the pending entries of a group that this node leads.
     pub(crate) async fn step<M: Machine>(&self, group: &Group<M>) {
         let turn = self.turn().await;
         let leadership = *group.leadership().borrow();
@@ -193,12 +196,12 @@ impl Archiver {
         }
         locked(&self.served_at).insert(group.id(), Instant::now());
         match self.try_step(group, leadership.term, turn).await {
-            // The archive was not asked for anything.
+            // No request was sent to the archive.
             Ok(false) => {}
-            // The archive did all that it was asked for.
+            // All requests to the archive succeeded.
             Err(ArchivingError::Astray(astray)) => {
                 self.astray.note(astray, leadership.term);
-                // As where that was found at once: no base is renewed behind the other history.
+                // As if the divergence had been found at the start: no base is renewed on top of the other history.
                 self.places().remove(&group.id());
                 self.changes.send_modify(|count| *count += 1);
             }
@@ -208,8 +211,8 @@ impl Archiver {
         }
     }
 
-    /// Reads what is there where nothing was written for long, or something failed: that the archive is out of reach, or is
-    /// there again, is to be known also where nothing is to go there.
+    /// Probes the archive after a long idle time or a failure, so that an outage or a recovery is noticed even if there
+    /// is nothing to write.
     pub(crate) async fn look_whether_it_is_there(&self) {
         if !self.contact.is_in_doubt() || self.contact.is_pausing() {
             return;
@@ -218,25 +221,25 @@ impl Archiver {
         self.contact.note(looked);
     }
 
-    /// So much comes in this group that it is to be looked at more often. Not during a pause: it would be first after that,
-    /// and where it is the one that fails, begin the next pause before the others are looked at.
+    /// Whether `group` has so much traffic that it should be polled more often. False during a pause: it would run
+    /// first afterwards and, if it is the failing group, start the next pause before the others get a turn.
     pub(crate) fn is_busy(&self, group: u32) -> bool {
         !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::is_busy)
     }
 
-    /// All of these groups, which this node leads, were looked at.
+    /// Updates `archived_until` after a round over all the `led` groups.
     pub(crate) fn looked_at(&self, led: &[u32]) {
         let places = self.places();
         let until_of = |place: &Place| place.owed().map_or(place.until, |owed| owed.until);
         let until = led.iter().map(|group| places.get(group).map(until_of)).collect::<Option<Vec<u64>>>();
         drop(places);
-        // Where one is still being looked at, no more is known than before.
+        // If a group's progress is still being determined, keep the previous value.
         let Some(until) = until else { return };
         let mut figures = locked(&self.figures);
         figures.archived_until = Some(until.into_iter().min().unwrap_or_else(task::time_of_day));
     }
 
-    /// Groups that this node leads no more are as far as their leaders say.
+    /// Forgets the groups outside `led`. Their new leaders report their progress.
     pub(crate) fn keep_only(&self, led: &[u32]) {
         self.places().retain(|group, _| led.contains(group));
         locked(&self.backlogs).lead_only(led);
@@ -244,7 +247,7 @@ impl Archiver {
         self.astray.keep_only(led);
     }
 
-    /// What others do not know yet of how far is archived; or all, where `all`.
+    /// Returns the archiving progress that the peers have not been told yet, or that of every group if `all` is set.
     pub(crate) fn to_tell(&self, all: bool) -> Vec<(u32, u64)> {
         let mut places = self.places();
         let news = places.iter_mut().filter(|(_, place)| all || place.told != place.next);
@@ -255,7 +258,7 @@ impl Archiver {
         .collect()
     }
 
-    /// A turn at archiving a log.
+    /// Waits for a permit to archive a log.
     async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         // Never closed.
         self.logs.acquire().await.ok()
@@ -283,20 +286,20 @@ impl Archiver {
                 break;
             }
             let waits_since = *place.waits_since.get_or_insert_with(Instant::now);
-            // Looked at before it is read: what is not archived yet would be read in vain, again and again.
+            // Check the size before reading, or entries that are not due yet would be read over and over.
             let is_full = place.has_enough(group);
             self.keep(id, &place);
             if !is_full && waits_since.elapsed() < GATHER {
                 break;
             }
-            // What was let go of may be there still, or some of it: none of that counts.
+            // Released entries may still exist, at least in part, but they do not count.
             let is_there = group.held_from() <= place.next && !place.is_torn;
             let found = if is_there { Some(group.committed(place.next, PART_BYTES).await?) } else { None };
             let Some(found) = found.filter(|found| found.first == place.next) else {
                 drop(turn);
                 place = self.over_the_gap(group, place).await?;
                 self.keep(id, &place);
-                // At once: with what is in the gap, so much may be held that the next one begins.
+                // Release at once: with the gap's entries, the retained log may be large enough to cause the next gap.
                 group.hold_from(place.next).await?;
                 turn = self.turn().await;
                 reached = true;
@@ -326,24 +329,24 @@ impl Archiver {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    /// Where the archive of a group ends.
+    /// Finds the end of a group's archive.
     async fn find<M: Machine>(&self, group: &Group<M>, term: u64) -> Result<Place, ArchivingError> {
         let archive = self.archive().await?;
         let place = Place::find(&archive, group, term).await?;
-        // Who led before may have been killed at it.
+        // The previous leader may have been killed while it wrote a base.
         let (id, now) = (group.id(), group.time());
         task::spawn(async move {
             if let Err(error) = clear_away(&archive, id, now).await {
                 tracing::debug!(shard = id, %error, "what is left of bases that nobody finished was not removed");
             }
         });
-        // Another leader made it, or this node before it was started again.
+        // The gap dates from another leader, or from an earlier run of this node.
         let mut figures = locked(&self.figures);
         figures.last_gap_at = figures.last_gap_at.max(place.gap_at);
         Ok(place)
     }
 
-    /// Writes the part that comes next; or finds that what is there in its place is damaged, or of another history.
+    /// Writes the next part, or detects that an existing part at its position is damaged or belongs to another history.
     async fn put<M: Machine>(
         &self,
         group: &Group<M>,
@@ -362,9 +365,9 @@ impl Archiver {
             .map(|entry| Entry { term: entry.term, time: entry.time, command: entry.command })
             .collect();
         let oldest = entries.iter().find(|entry| entry.command.is_some()).map(|entry| entry.time);
-        // Whatever was confirmed before then was taken by the leader before the last of these.
+        // Everything confirmed before that time reached the leader earlier than the last of these entries.
         let until = last_time(entries.iter().map(|entry| entry.time));
-        // The entry before may be gone from here: it is archived.
+        // The previous entry is archived, so it may be gone from the local log.
         let part = LogPart { group: id, first: found.first, term_before: place.term_before, entries };
         let (first, next, last_term) = (part.first, part.next(), part.last_term());
         let bytes = part.entries.iter().map(LogPart::bytes_of).sum::<usize>() as u64;
@@ -374,8 +377,8 @@ impl Archiver {
                 place.go_on_at(next, last_term);
                 place.until = place.until.max(until);
             }
-            // Another leader was here, or an answer was lost: what is there has the same entries, if more or fewer of them.
-            // Not so where brokers on a copy of the volumes were here.
+            // Another leader wrote it, or a reply was lost. The existing part has the same entries, though maybe more
+            // or fewer, unless brokers on a copy of the volumes wrote it.
             Put::Exists => match unless_damaged(&archive, || archive.log_part(id, first)).await? {
                 Some(part) => {
                     follows_part(&archive, group, &part).await?;
@@ -400,10 +403,11 @@ impl Archiver {
         }
     }
 
-    /// What comes next is gone from here: a base is made, behind which the log goes on. Where the log could not wait for the last
-    /// one, it goes on at once, and the base is owed: docs/decisions/0057-a-log-that-cannot-wait-for-its-base.md.
+    /// The next entries are gone from this node, so this writes a base and continues the log after it. If the log could
+    /// not wait for the last base, it continues at once, and the base is owed:
+    /// docs/decisions/0057-a-log-that-cannot-wait-for-its-base.md.
     async fn over_the_gap<M: Machine>(&self, group: &Group<M>, mut place: Place) -> Result<Place, ArchivingError> {
-        // Where nothing was archived yet there is no gap in anything.
+        // If nothing was archived yet, there is no gap.
         let gap = place.has_begun().then_some(Gap { from: place.next, complete_until: place.until });
         let behind = base::Behind { log_from: None, gap, earlier_gap_at: place.gap_at, in_place_of: None };
         let (term, is_outrun) = (place.term, place.is_outrun());
@@ -435,13 +439,13 @@ impl Archiver {
         Ok(place)
     }
 
-    /// Writes what a backup is, also where the archive is away for a moment: all that it is made of would be there in vain.
+    /// Writes a backup's record. Retries through a brief outage, or all the backup's work would be wasted.
     pub(crate) async fn put_backup(&self, backup: &Backup) -> Result<Put, ArchivingError> {
         let archive = self.archive().await?;
         Ok(base::patiently(&self.contact, 0, || archive.put_backup(backup)).await?)
     }
 
-    /// A base of a group is owed; or so much of its log was archived since the last one that another one is due.
+    /// Whether a base of `group` is owed, or is due because enough log was archived since the last one.
     pub(crate) fn wants_base(&self, group: u32) -> bool {
         !self.contact.is_pausing() && self.places().get(&group).is_some_and(Place::wants_base)
     }
@@ -452,7 +456,7 @@ impl Archiver {
         let is_owed = self.places().get(&group.id()).and_then(Place::owed).is_some();
         let turns = if is_owed { &self.gaps } else { &self.renewals };
         let Ok(_turn) = base::turn(turns, group, term).await else { return };
-        // Looked at only now: where there was a gap one was made meanwhile, and the log goes on behind that.
+        // Check only now: after a gap, a base may have been written meanwhile, and the log continues after it.
         let place = self.places().get(&group.id()).filter(|place| place.wants_base()).cloned();
         let Some(place) = place else { return };
         let behind =
@@ -463,17 +467,17 @@ impl Archiver {
         }
     }
 
-    /// So many bytes may be held.
+    /// Whether `bytes` is within the retention limit.
     pub(crate) fn may_hold(&self, bytes: u64) -> bool {
         bytes <= self.most_held_bytes.load(Ordering::Relaxed)
     }
 
-    /// So many bytes may be held from now on, where that is more than before.
+    /// Raises the retention limit to `bytes`. Never lowers it.
     pub(crate) fn allow_held(&self, bytes: u64) {
         self.most_held_bytes.fetch_max(bytes, Ordering::Relaxed);
     }
 
-    /// So many bytes are held.
+    /// Records the number of retained bytes.
     pub(crate) fn note_held(&self, bytes: u64) {
         locked(&self.figures).held_bytes = bytes;
     }

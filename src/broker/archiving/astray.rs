@@ -1,5 +1,5 @@
-//! Shards of which the archive has what this cluster has not: its volumes were brought back as they were earlier, or brokers
-//! on a copy of them archive in the same folder. An object is written once, so that nothing else can go in the place of that.
+//! Shards whose archive has entries that this cluster lacks: its volumes were rolled back, or brokers on a copy of them
+//! archive to the same folder. Objects are written once, so those entries cannot be replaced.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
 
 use ferrymq_replication::task;
 
-/// The archive does not go on in this shard.
+/// A shard's archive has diverged, and cannot be continued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the archive has entries of shard {shard} up to {last} that this cluster has not: its volumes were brought back as they \
@@ -18,11 +18,11 @@ use ferrymq_replication::task;
 )]
 pub(crate) struct Astray {
     pub(super) shard: u32,
-    /// The last entry that it has.
+    /// The last entry in the archive.
     pub(super) last: u64,
 }
 
-/// Those that this node leads, with the term in which that was found.
+/// The diverged shards that this node leads, each with the term in which that was detected.
 #[derive(Default)]
 pub(super) struct AstrayShards(Mutex<BTreeMap<u32, Found>>);
 
@@ -44,12 +44,12 @@ impl AstrayShards {
         self.found().insert(astray.shard, Found { astray, term, at: task::time_of_day() });
     }
 
-    /// What was found of a shard in this term.
+    /// Returns the divergence of `shard` that was detected in `term`, if any.
     pub(super) fn of(&self, shard: u32, term: u64) -> Option<Astray> {
         self.found().get(&shard).filter(|found| found.term == term).map(|found| found.astray)
     }
 
-    /// Others lead the rest.
+    /// Forgets the shards outside `led`, which other nodes lead.
     pub(super) fn keep_only(&self, led: &[u32]) {
         self.found().retain(|shard, _| led.contains(shard));
     }

@@ -1,4 +1,4 @@
-//! Since when the entries of a group wait to be archived.
+//! Tracks how long a group's entries have been waiting to be archived.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -9,47 +9,47 @@ use tokio::time::Instant;
 
 /// The least time between two marks.
 const APART: Duration = Duration::from_secs(1);
-/// Marks are at least this part of the oldest one's age apart: a backlog of a year has fewer than a thousand.
+/// Marks are at least the oldest mark's age divided by this apart, so a backlog of a year has fewer than a thousand.
 const PARTS_OF_AGE: u32 = 64;
 
 /// The backlogs of the groups that a node has a replica of.
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
     led: HashMap<u32, Backlog>,
-    /// These count once it leads them: what waits is no younger for an election.
+    /// These count once this node leads the group, because an election does not reset a backlog's age.
     followed: HashMap<u32, Backlog>,
 }
 
 impl Backlogs {
-    /// That of a group which this node leads.
+    /// Returns the backlog of a group that this node leads.
     pub(super) fn of_led(&mut self, group: u32) -> &mut Backlog {
         let followed = self.followed.remove(&group);
         self.led.entry(group).or_insert_with(|| followed.unwrap_or_default())
     }
 
-    /// Those of all groups that it leads.
+    /// Returns the backlogs of all groups that this node leads.
     pub(super) fn all_led(&self) -> impl Iterator<Item = (&u32, &Backlog)> {
         self.led.iter()
     }
 
-    /// It leads no others than these.
+    /// Records that this node leads only the groups in `led`.
     pub(super) fn lead_only(&mut self, led: &[u32]) {
         self.followed.extend(self.led.extract_if(|group, _| !led.contains(group)));
     }
 
-    /// It follows in these groups and no others: each with the entry up to which it is applied now, and the first one that is not
-    /// known to be archived.
+    /// Records that this node follows exactly `groups`. Each comes with its applied index, and its first entry that is
+    /// not known to be archived.
     pub(super) fn follow(&mut self, groups: &[(u32, u64, u64)], now: Instant) {
         self.followed.retain(|group, _| groups.iter().any(|(id, ..)| id == group));
-        // A replica that has nothing yet says 0.
+        // An empty replica reports 0.
         for (group, applied, next) in groups.iter().filter(|(_, applied, _)| *applied > 0) {
             self.followed.entry(*group).or_default().note(*applied, *next, now);
         }
     }
 }
 
-/// When this node saw how far a group was applied. The times in the entries are not asked: they are by other clocks, and
-/// old where the entries were restored, or were there before the archive.
+/// The times at which this node observed a group's applied index. The entries' own timestamps are not used: they come
+/// from other clocks, and are old if the entries were restored or predate the archive.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     /// An entry, and when it was seen to be applied; the oldest first.
@@ -57,9 +57,9 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// The group is applied up to this entry now, and archived before `next`.
+    /// Records that the group is applied up to `applied`, and archived before `next`.
     pub(super) fn note(&mut self, applied: u64, next: u64, now: Instant) {
-        // What is beyond the log is of a shard that was begun again under its number.
+        // Marks beyond the log come from a shard that was initialized again under the same id.
         self.marks.retain(|(index, _)| (next..=applied).contains(index));
         let is_due = match self.marks.front().zip(self.marks.back()) {
             Some(((_, oldest), (index, last))) => {
@@ -73,8 +73,8 @@ impl Backlog {
         }
     }
 
-    /// Since when this entry is known to be there. One between two marks counts from the later, so none is taken for older
-    /// than it is.
+    /// Returns since when `entry` is known to exist. An entry between two marks uses the later one, so its age is never
+    /// overestimated.
     pub(super) fn since(&self, entry: u64) -> Option<Instant> {
         self.marks.iter().find(|(index, _)| *index >= entry).map(|(_, at)| *at)
     }

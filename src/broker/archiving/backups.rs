@@ -1,4 +1,4 @@
-//! What archiving, backups and restores share.
+//! State shared by archiving, backups and restores.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +14,10 @@ pub(crate) struct Backups {
     pub(super) peers: Arc<Peers>,
     pub(super) catalogue: Arc<CatalogueClient>,
     pub(super) replicas: Arc<Replicas>,
-    /// Archives what this node leads, where anything is archived.
+    /// Archives the groups that this node leads, if archiving is configured.
     pub(crate) archiver: Option<Arc<Archiver>>,
     pub(super) jobs: Jobs,
-    /// What the cluster is to begin with, while it is looked for, and when it was found.
+    /// The search for the restore source, and its result.
     pub(super) search: Mutex<Option<Search>>,
     views: Mutex<BTreeMap<String, BackupView>>,
 }

@@ -1,4 +1,4 @@
-//! A base, written: the state of a group, and the entries that it needs.
+//! Writes a base: the state of a group, and the entries that it needs.
 
 use std::time::Duration;
 
@@ -13,30 +13,30 @@ use super::{ArchivingError, contact::Contact};
 
 /// Bytes of a part.
 const PART_BYTES: usize = 2 << 20;
-/// How long a part is tried again that the archive does not take, and how often. Without it all before would be in vain, and
-/// a large base would need hours in which nothing at all goes wrong. A majority is waited for as long.
+/// How long a failed part is retried, and at what interval. Without retries all earlier parts would be wasted, and a
+/// large base would need hours without any failure. The wait for a quorum has the same limit.
 pub(super) const PATIENCE: Duration = Duration::from_secs(300);
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
-/// How long a turn is kept for a group whose majority does not answer, while nothing of its base is written yet.
+/// How long a group keeps its turn while its quorum does not answer and none of its base is written yet.
 const TURN_KEPT: Duration = Duration::from_secs(5);
-/// How often it is looked at whether a group applies anything, while that is waited for.
+/// How often to check for progress while waiting for a group to apply entries.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(30);
 
-/// Where the log goes on behind a base.
+/// Where the log continues after a base.
 #[derive(Default)]
 pub(super) struct Behind {
-    /// The part that has the entry behind the base begins with this one; where there is a gap, the one behind the base.
+    /// The first index of the part that contains the entry after the base. After a gap, that entry itself.
     pub(super) log_from: Option<u64>,
-    /// What the archive has not got up to the base, where it had the log before that.
+    /// The entries up to the base that the archive lacks, if it has the log before them.
     pub(super) gap: Option<Gap>,
-    /// When the last gap ended that an earlier base follows.
+    /// When the last gap before an earlier base ended.
     pub(super) earlier_gap_at: Option<u64>,
-    /// The last base, where that does not serve and may be at the same index.
+    /// The last base, if it is unusable and may be at the same index.
     pub(super) in_place_of: Option<String>,
 }
 
-/// Waits for a turn at writing a base of a group that this node leads in this term, and for a majority. Without one no base is
-/// finished, and a leader may go on for days so: it holds up no other group meanwhile, and writes nothing in vain.
+/// Waits for a quorum and for a turn to write a base of a group that this node leads in `term`. No base can finish
+/// without a quorum, and a leader may lack one for days. Meanwhile it blocks no other group and wastes no writes.
 pub(super) async fn turn<'a, M: Machine>(
     turns: &'a Semaphore,
     group: &Group<M>,
@@ -53,9 +53,9 @@ pub(super) async fn turn<'a, M: Machine>(
     }
 }
 
-/// Writes a base of a group that this node leads in this term, and tells how many bytes that is so far. Gives it, and the
-/// digest of its state. Who leads no more gives it up: another one goes on with the log, where there may be no gap, and no part
-/// that begins behind this base.
+/// Writes a base of a group that this node leads in `term`, and reports the bytes so far to `progress`. Returns the
+/// base and the digest of its state. Aborts if leadership is lost: the next leader continues the log, possibly without
+/// a gap, and without a part that starts after this base.
 pub(super) async fn write<M: Machine>(
     contact: &Contact,
     (group, term): (&Group<M>, u64),
@@ -64,16 +64,17 @@ pub(super) async fn write<M: Machine>(
 ) -> Result<(Base, String), ArchivingError> {
     let archive = &contact.archive().await?;
     let mut state = group.base().await?;
-    // 0 is that of a stand-in.
+    // 0 is reserved for stand-ins.
     let random = rand::random::<u32>().max(1);
     let id = Base::id(state.last().1, random);
     let id = match &behind.in_place_of {
-        // A restore begins with the one whose name comes last.
+        // A restore starts from the base whose name sorts last.
         Some(last) if *last >= id && Base::index_in(last) == Base::index_in(&id) => format!("{last}-{random:08x}"),
         _ => id,
     };
     let written = write_parts((contact, archive), (group, term), (&mut state, &id), behind, progress).await;
-    // Where only the answer to its last write was lost, it is a base: another leader may have made a backup of it by now.
+    // If only the reply to the last write was lost, the base is valid, and another leader may already have used it in a
+    // backup.
     if written.is_err()
         && archive.base(group.id(), &id).await.is_err_and(|error| error.is_lost())
         && let Err(error) = archive.remove_base(group.id(), &id).await
@@ -95,7 +96,7 @@ async fn write_parts<M: Machine>(
     let (mut bytes, mut next, mut entry_parts) = (0, 0, 0);
     loop {
         leads(group, leading)?;
-        // Nothing is archived while the base of a gap is written: what is not held any more is not going to be.
+        // The log is not archived while a gap's base is written, so entries that are no longer retained never will be.
         if behind.gap.is_some() && group.held_from() > index + 1 {
             return Err(ArchivingError::Outrun(number));
         }
@@ -108,8 +109,8 @@ async fn write_parts<M: Machine>(
         entry_parts += 1;
         progress(bytes);
     }
-    // What is given free from now on was read. The machine may be further than the group tells, but not than what is committed.
-    // A backup ends with what the group tells, and must not end before this.
+    // Any entry released from now on has been read. The state machine may be ahead of the index that the group reports,
+    // but not of the commit index. A backup ends at the reported index, and must not end before this one.
     let complete_from = catch_up(group, leading, || progress(bytes)).await?;
     let complete_at = group.time();
     let (mut at, mut state_parts, mut digest) = (0, 0, StateDigest::default());
@@ -145,40 +146,41 @@ async fn write_parts<M: Machine>(
         state_parts,
         bytes,
     };
-    // Where it stood still for a day, it may have been taken for one that nobody finishes. Its first part goes first.
+    // If the base stalled for a day, it may have been pruned as abandoned. Its first part is removed first.
     if entry_parts + state_parts > 0
         && let Err(error) = archive.base_state(&base, 0).await
         && error.is_lost()
     {
         return Err(error.into());
     }
-    // Who is cut off takes itself for the leader until it hears of another one.
+    // A partitioned leader considers itself leader until it hears of another one.
     in_time(number, committed_now(group, leading)).await?;
     patiently(contact, 0, || archive.put_base(&base)).await?;
     tracing::info!(shard = number, index, bytes, ?gap, "a base is in the archive");
     Ok((base, digest.finish()))
 }
 
-/// Writes what stands in for the base of a gap, of a group that this node leads in this term: the log goes on behind all that is
-/// committed now.
+/// Writes a stand-in for a gap's base, for a group that this node leads in `term`. The log continues after the current
+/// commit index.
 pub(super) async fn stand_in<M: Machine>(
     contact: &Contact,
     (group, term): (&Group<M>, u64),
     gap: Gap,
 ) -> Result<Base, ArchivingError> {
     let archive = contact.archive().await?;
-    // Who leads has committed an entry of its own term, so the last one is of that.
+    // A leader has committed an entry of its own term, so the last entry has that term.
     let index = catch_up(group, term, || ()).await?;
     let last_command = last_command(group, index).await?;
     let stand_in = Base { last_command, ..Base::stand_in(group.id(), (term, index), gap, group.time()) };
-    // It is tried once, and right after this: a later leader may have the log, and would know nothing of one that comes late.
+    // Write only once, right after this check: a later leader may have the log, and would not know of a stand-in that
+    // arrives late.
     in_time(group.id(), committed_now(group, term)).await?;
     archive.put_base(&stand_in).await?;
     tracing::info!(shard = group.id(), index, "the log goes on behind a gap, and its base follows");
     Ok(stand_in)
 }
 
-/// Index and time of the last command up to this entry, where it is here still, and not far before it.
+/// Returns the index and time of the last command up to `upto`, if it is close to it and still in the local log.
 async fn last_command<M: Machine>(group: &Group<M>, upto: u64) -> std::io::Result<Option<(u64, u64)>> {
     const MOST_BEFORE: u64 = 16;
     for index in (upto.saturating_sub(MOST_BEFORE)..=upto).rev() {
@@ -191,7 +193,7 @@ async fn last_command<M: Machine>(group: &Group<M>, upto: u64) -> std::io::Resul
     Ok(None)
 }
 
-/// How far a group has committed, once a majority says that this node leads it still.
+/// Returns the group's commit index, once a quorum confirms that this node still leads.
 async fn committed_now<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, ArchivingError> {
     loop {
         let committed = group.committed_now().await.ok();
@@ -203,7 +205,7 @@ async fn committed_now<M: Machine>(group: &Group<M>, term: u64) -> Result<u64, A
     }
 }
 
-/// Gives up what takes a majority of a group, where there is none for long: others wait for the turn of who waits here.
+/// Times out an operation that needs a quorum, because others are waiting for the caller's turn.
 async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingError>>) -> Result<u64, ArchivingError> {
     timeout(PATIENCE, asked).await.map_err(|_| {
         tracing::warn!(shard = group, "a base, or a step of a backup, is given up: no majority of the mirrors follows");
@@ -211,8 +213,8 @@ async fn in_time(group: u32, asked: impl Future<Output = Result<u64, ArchivingEr
     })?
 }
 
-/// Waits until a group has applied all that was committed before this call, as long as this node leads it. Returns how far that is.
-/// Where that takes long, `gets_on` is told as long as something is applied.
+/// Waits, while this node leads, until the group has applied everything committed before this call, and returns that
+/// index. During a long wait, calls `gets_on` as long as entries are being applied.
 pub(super) async fn catch_up<M: Machine>(
     group: &Group<M>,
     term: u64,
@@ -222,7 +224,8 @@ pub(super) async fn catch_up<M: Machine>(
     while_it_applies(group, term, index, gets_on).await
 }
 
-/// As [`until_applied`], unless nothing at all is applied for [`PATIENCE`]: others wait for the turn of who waits here.
+/// As [`until_applied`], but fails if nothing is applied for [`PATIENCE`], because others are waiting for the caller's
+/// turn.
 pub(super) async fn while_it_applies<M: Machine>(
     group: &Group<M>,
     term: u64,
@@ -244,7 +247,7 @@ pub(super) async fn while_it_applies<M: Machine>(
     }
 }
 
-/// Waits until a group has applied this entry, as long as this node leads it. Gives that entry.
+/// Waits, while this node leads, until the group has applied `index`. Returns `index`.
 async fn until_applied<M: Machine>(group: &Group<M>, term: u64, index: u64) -> Result<u64, ArchivingError> {
     let mut leadership = group.leadership();
     let stopped = || ArchivingError::NotLeader(group.id());
@@ -258,13 +261,13 @@ async fn until_applied<M: Machine>(group: &Group<M>, term: u64, index: u64) -> R
     }
 }
 
-/// That this node leads a group still.
+/// Checks that this node still leads the group in `term`.
 fn leads<M: Machine>(group: &Group<M>, term: u64) -> Result<(), ArchivingError> {
     let now = group.view().leadership;
     if now.leading && now.term == term { Ok(()) } else { Err(ArchivingError::NotLeader(group.id())) }
 }
 
-/// Has the archive write something of so many bytes, which may have been written where an answer was lost.
+/// Writes an object of `bytes` bytes, with retries. If a reply was lost, the object may already exist.
 pub(super) async fn patiently<F>(contact: &Contact, bytes: u64, put: impl Fn() -> F) -> Result<Put, ArchiveError>
 where
     F: Future<Output = Result<Put, ArchiveError>>,
@@ -291,13 +294,13 @@ where
     }
 }
 
-/// It may be taken a moment later.
+/// Whether `error` is transient, so that a retry may succeed.
 pub(crate) fn is_passing(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Destination(error) if error.trouble == Trouble::Failed)
 }
 
-/// The index of the last entry in the state that a group has now, or a little later, and the digest of that state. Tells
-/// `gets_on` of each part of it.
+/// Returns the last index and the digest of the group's state, as of now or slightly later. Calls `gets_on` for each
+/// part of the state.
 pub(crate) async fn digest<M: Machine>(group: &Group<M>, gets_on: impl Fn()) -> std::io::Result<(u64, String)> {
     let mut state = group.base().await?;
     let mut digest = StateDigest::default();

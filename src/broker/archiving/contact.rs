@@ -1,4 +1,4 @@
-//! How it is between this node and the archive: whether it does what is asked, and when it may be asked again.
+//! The archive client: tracks whether requests succeed, and when the next one may be sent.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -11,43 +11,44 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{ArchiveOpener, ArchivingError};
 
-/// How long nothing is tried after something failed.
+/// The pause after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a failure of what is tried again is told, whatever else succeeds: until the next try has failed too.
+/// How long a failure that is being retried stays reported despite other successes: long enough for the retry to fail
+/// too.
 const STANDS: Duration = Duration::from_secs(2);
-/// How often it is logged why nothing is archived: each time another object is named, and how long it took.
+/// How often a lasting failure is logged. Its message names a different object and duration each time.
 const TELL_EVERY: Duration = Duration::from_secs(60);
-/// How long nothing is asked of an archive for which there is nothing.
+/// How long an idle archive goes without a request.
 const QUIET: Duration = Duration::from_secs(30);
 /// How long an archive that is open is used before its key is read again.
 const KEY_STANDS: Duration = Duration::from_secs(30);
 
-/// The archive, as this node reaches it.
+/// This node's client for the archive.
 pub(super) struct Contact {
     opener: ArchiveOpener,
-    /// The most bytes that go there a second.
+    /// The upload limit, in bytes per second.
     rate: Option<u64>,
     state: Mutex<State>,
 }
 
 struct State {
-    /// As it was opened last; none after it failed.
+    /// The most recently opened archive; `None` after a failure.
     open: Option<Archive>,
-    /// The same, also after it failed: for its key.
+    /// Like `open`, but kept after a failure, to compare keys.
     last: Option<Archive>,
     /// When the key is to be read again.
     key_due_at: Instant,
-    /// Why the last thing failed, and since when all does, in milliseconds since 1970.
+    /// The last error, and since when requests have been failing, in milliseconds since 1970.
     failing: Option<(String, u64)>,
     /// When that was logged last.
     told_at: Instant,
-    /// When the archive did last what was asked of it.
+    /// When a request last succeeded.
     reached_at: Option<Instant>,
-    /// Nothing is tried before, as something failed.
+    /// The end of the pause after a failure.
     paused_until: Instant,
-    /// What failed is being tried again, and counts as failing until then.
+    /// A request that is being retried counts as failing until this time.
     stands_until: Instant,
-    /// When all has gone there that had its turn, at the rate that there is.
+    /// When all admitted bytes will have been sent at the configured rate.
     free_at: Instant,
 }
 
@@ -72,29 +73,31 @@ impl Contact {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The archive, opened anew after it failed, or its key was replaced: nobody could restore what is written with a key that
-    /// only this node still has. Another key than before must be that of what is there: no restore reads an archive of two keys.
+    /// Returns the archive, and reopens it after a failure or a key change: nobody could restore data written with a
+    /// key that only this node still has. A new key must match the existing data, because no restore reads an archive
+    /// with two keys.
     pub(super) async fn archive(&self) -> Result<Archive, ArchivingError> {
         let open = {
             let (mut state, now) = (self.state(), Instant::now());
             if let Some(archive) = state.open.clone().filter(|_| now < state.key_due_at) {
                 return Ok(archive);
             }
-            // Before it is read, so that others go on meanwhile.
+            // Set this before reading the key, so that other callers continue meanwhile.
             state.key_due_at = now + KEY_STANDS;
             state.open.clone()
         };
         let opened = self.opener.open().await;
         if let Some(open) = open {
-            // The one that is open has its connections.
+            // Keep the open archive, which has established connections.
             if opened.as_ref().is_ok_and(|archive| archive.has_key_of(&open)) {
                 return Ok(open);
             }
-            // Not all who ask note what fails.
+            // Not every caller records failures.
             self.state().open = None;
         }
         let archive = opened.map_err(ArchivingError::Open)?;
-        // Only then is it asked for anything: who waits for an archive that is away does so after this.
+        // Send a request only if the key has changed, because callers wait for an unreachable archive only after this
+        // call.
         let has_other_key = self.state().last.as_ref().is_some_and(|last| !archive.has_key_of(last));
         if has_other_key {
             match archive.cluster_record().await {
@@ -113,7 +116,7 @@ impl Contact {
         self.state().failing.clone()
     }
 
-    /// It did what was asked of it at least once since the start.
+    /// Whether any request has succeeded since the start.
     pub(super) fn was_reached(&self) -> bool {
         self.state().reached_at.is_some()
     }
@@ -124,15 +127,15 @@ impl Contact {
         state.failing.is_some() && Instant::now() < state.paused_until
     }
 
-    /// Nobody knows whether it is still there, as nothing went there for long; or whether it is there again. What is
-    /// being tried again tells by itself.
+    /// Whether the archive's reachability is unknown, after a long idle time or a failure. A request that is being
+    /// retried shows it by itself.
     pub(super) fn is_in_doubt(&self) -> bool {
         let state = self.state();
         let is_quiet = state.reached_at.is_none_or(|at| at.elapsed() >= QUIET);
         (state.failing.is_some() || is_quiet) && Instant::now() >= state.stands_until
     }
 
-    /// Waits until so many bytes of a log may go there.
+    /// Waits until the rate limit admits `bytes` of a log.
     pub(super) async fn have_turn(&self, bytes: u64) {
         let Some(rate) = self.rate else { return };
         let turn = {
@@ -144,8 +147,8 @@ impl Contact {
         sleep_until(turn).await;
     }
 
-    /// Waits until so many bytes of a base may go there: when no log waits, which is kept on the disk for as long, and is let go
-    /// of where that is too long.
+    /// Waits until the rate limit admits `bytes` of a base. Logs go first, because a waiting log occupies the disk and
+    /// is dropped if it waits too long.
     pub(super) async fn have_spare_turn(&self, bytes: u64) {
         let Some(rate) = self.rate else { return };
         loop {
@@ -162,7 +165,7 @@ impl Contact {
         }
     }
 
-    /// Notes what came of something that was asked of it.
+    /// Records the result of a request.
     pub(super) fn note<T>(&self, result: Result<T, ArchivingError>) -> Option<T> {
         let mut state = self.state();
         match result {
@@ -187,15 +190,15 @@ impl Contact {
         }
     }
 
-    /// Notes that something failed which is tried again in a moment. Nothing pauses for that, or one object would stop all others
-    /// for as long as it is tried; where they fail too, they pause by themselves.
+    /// Records a failure that will be retried shortly. It causes no pause, or one object would block all others during
+    /// its retries. If they fail too, they pause by themselves.
     pub(super) fn note_tried_again(&self, error: &ArchivingError) {
         let mut state = self.state();
         state.fail(error);
         state.stands_until = Instant::now() + STANDS;
     }
 
-    /// Notes that what was tried again is through, so that its success counts: nothing else may be asked of the archive for long.
+    /// Records that the retries are over, so that their success counts. No other request may follow for a long time.
     pub(super) fn note_tried_no_more(&self) {
         self.state().stands_until = Instant::now();
     }
@@ -214,7 +217,7 @@ impl State {
     }
 }
 
-/// Why the record of the cluster cannot be read; and what to do, where that is for the key.
+/// Converts an error from reading the cluster record, and adds advice if the key is the cause.
 pub(super) fn with_advice(error: ArchiveError) -> ArchivingError {
     if !matches!(error, ArchiveError::Object(ObjectError { problem: Problem::OtherKey, .. })) {
         return error.into();

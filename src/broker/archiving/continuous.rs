@@ -1,4 +1,4 @@
-//! What this node archives, and tells others of it.
+//! Continuously archives the groups that this node leads, and reports the progress to its peers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,33 +14,33 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use super::{Archiver, Backups, noted, retention::Held};
 use crate::link::{Notice, Tell};
 
-/// How often the groups are looked at in which much comes: soon enough that it is still in memory.
+/// How often busy groups are polled: often enough that their entries are still in memory.
 const AT_SPEED: Duration = Duration::from_millis(20);
-/// How often all of them are.
+/// How often all groups are polled.
 const OFTEN: Duration = Duration::from_millis(250);
 const SOMETIMES: Duration = Duration::from_secs(5);
 
 /// What is archived of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
-    /// What comes next of its log.
+    /// The next entries of its log.
     Log,
     /// Its state, which may take hours.
     Base,
 }
 
-/// What is being archived, by groups. What takes long holds up nothing else.
+/// The archiving steps in flight, by group. A slow step blocks no other.
 #[derive(Default)]
 struct Steps {
     running: FuturesUnordered<BoxFuture<'static, (u32, Part)>>,
     under_way: BTreeSet<(u32, Part)>,
-    /// The group in which scrubbing has found damage: its base is not renewed, nor made where it is owed. This node would end
-    /// before that is finished.
+    /// The group in which scrubbing has found damage. No base is written for it, even if one is owed, because this node
+    /// would exit before it is finished.
     damaged: Option<u32>,
 }
 
 impl Steps {
-    /// Begins one, unless it is under way; gives whether it began.
+    /// Starts a step unless it is already in flight. Returns whether it started.
     fn begin(&mut self, what: (u32, Part), step: impl Future<Output = ()> + Send + 'static) -> bool {
         let begins = self.under_way.insert(what);
         if begins {
@@ -49,7 +49,7 @@ impl Steps {
         begins
     }
 
-    /// Goes on with all of them while something else is waited for.
+    /// Drives all steps while waiting for `other`.
     async fn during<T>(&mut self, other: impl Future<Output = T>) -> T {
         let mut other = pin!(other);
         loop {
@@ -63,8 +63,8 @@ impl Steps {
         }
     }
 
-    /// Returns when what waits of these groups' logs is archived, or a little later. No other is waited for: where much comes, it
-    /// is archived while it is in memory.
+    /// Waits until the backlogs of `groups` are archived, or a short timeout expires. It waits for no other group, so
+    /// that busy logs are archived while they are in memory.
     async fn logs_are_done(&mut self, groups: &[u32]) {
         let are_done = async {
             while groups.iter().any(|group| self.under_way.contains(&(*group, Part::Log)))
@@ -73,7 +73,7 @@ impl Steps {
                 self.under_way.remove(&ended);
             }
         };
-        // What takes longer goes on.
+        // Slower steps keep running.
         let _ = timeout(OFTEN, are_done).await;
     }
 
@@ -122,7 +122,7 @@ impl Backups {
                 steps.during(self.note_archived(&mut noted)).await;
             }
             if !begun {
-                // A restore to a time looks by it for the archive that has that: one clock alone says nothing.
+                // A restore to a time selects the archive by this timestamp, so a single clock cannot be trusted.
                 let Some(now) = self.peers.time() else { continue };
                 let cluster_id =
                     self.local.identity().membership.map(|membership| membership.cluster_id).unwrap_or_default();
@@ -143,7 +143,7 @@ impl Backups {
             archiver.note_followed(&followed, Instant::now());
             steps.archive(&led, &archiver).await;
             archiver.looked_at(&ids);
-            // What is under way tells by itself, and better: an archive that is full can be read.
+            // Steps in flight show the archive's health better than a probe, because a full archive can still be read.
             if steps.under_way.is_empty() {
                 archiver.look_whether_it_is_there().await;
             }
@@ -152,12 +152,12 @@ impl Backups {
         }
     }
 
-    /// A cluster is formed, and all is there that it was to begin with.
+    /// Whether the cluster is formed, and any restore has finished.
     fn is_to_archive(&self) -> bool {
         matches!(self.catalogue.read(|catalogue| catalogue.is_formed() && !catalogue.is_restoring()), Ok(true))
     }
 
-    /// Notes how far all is archived, for the next start.
+    /// Persists the archiving progress of all groups for the next start.
     async fn note_archived(&self, noted: &mut BTreeMap<u32, u64>) {
         let now: BTreeMap<u32, u64> = self.held().iter().map(|held| (held.id(), held.held_from())).collect();
         if *noted == now {
@@ -179,7 +179,7 @@ impl Backups {
         }
     }
 
-    /// A leader says how far its groups are archived.
+    /// Handles a leader's report of how far its groups are archived.
     pub(crate) fn on_archived(self: &Arc<Self>, shards: Vec<(u32, u64)>) {
         if self.archiver.is_none() {
             return;

@@ -1,4 +1,4 @@
-//! Backups of the cluster: made by whoever is asked, of what each leader makes of its shards.
+//! Cluster backups. The node that gets the request coordinates, and each leader backs up its own shards.
 
 use std::{
     collections::BTreeMap,
@@ -23,17 +23,17 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// How often a leader is asked how far its base is.
+/// How often a leader is polled for the progress of its base.
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// A backup of which nothing gets on for so long is given up.
+/// A backup fails after this long without progress.
 const STALLED: Duration = Duration::from_secs(300);
-/// For so many milliseconds after a backup has ended, whoever wrote it may still look whether its bases stay: twice as long as it
-/// waits for the archive.
+/// For how many milliseconds after a backup's end its writer may still be checking that its bases stay. This is twice
+/// its timeout for the archive.
 const CHECKED_WITHIN: u64 = 600_000;
-/// How long another broker looks at those bases: whoever has asked it waits five seconds for the answer.
+/// How long another broker spends checking those bases. Its caller times out after five seconds.
 const LOOK_WITHIN: Duration = Duration::from_secs(3);
-/// Backups that are remembered.
+/// The maximum number of remembered backups.
 const MOST_BACKUPS: usize = 64;
 
 const REMOVED: &str = "it was removed meanwhile";
@@ -41,9 +41,10 @@ const NO_ARCHIVE: &str = "this broker archives nothing: its configuration has no
 
 /// Why a backup was not made.
 enum NotMade {
-    /// Something came between: it begins anew when it is asked for again.
+    /// The backup was interrupted. The next request restarts it.
     BrokeOff(String),
-    /// Nothing got on for long. Another attempt would write the states of all other shards once more, and may stand as this one did.
+    /// There was no progress for a long time. A retry would write the states of all other shards again, and may stall
+    /// the same way.
     Stalled(String),
 }
 
@@ -60,7 +61,7 @@ impl From<String> for NotMade {
 }
 
 impl Backups {
-    /// How far a shard that this node leads is in a step of a backup; none where it does not lead it, or archives nothing.
+    /// Returns a shard's progress in a backup step, or `None` if this node does not lead it or has no archive.
     pub(crate) fn back_up_here(&self, shard: u32, backup: &str, step: BackupStep) -> Option<ShardBackup> {
         let archiver = self.archiver.as_ref()?;
         let held = self.held_group(shard).filter(Held::is_led)?;
@@ -75,15 +76,15 @@ impl Backups {
         })
     }
 
-    /// Makes a backup, and gives how far it is; the same one where it is asked for again.
+    /// Starts a backup and returns its progress. A repeated request refers to the same backup.
     pub(crate) async fn back_up(self: &Arc<Self>, name: &str, made_for: Option<String>) -> Result<BackupView, String> {
         let archiver = self.archiver.clone().ok_or(NO_ARCHIVE)?;
-        // What ended is looked up: it may have been removed since, by another broker too.
+        // A finished backup is looked up in the archive, because any broker may have removed it since.
         let known = self.views().get(name).cloned();
         if let Some(view) = known.as_ref().filter(|view| view.state == BackupState::Running) {
             return Ok(view.clone());
         }
-        // Nothing is archived until that has ended: it would not get on, and be given up.
+        // Nothing is archived during a restore, so the backup would stall and fail.
         if matches!(self.catalogue.read(|catalogue| catalogue.is_restoring()), Ok(true)) {
             return Err("the cluster is being restored, and no backup is begun until all is there".to_owned());
         }
@@ -95,7 +96,7 @@ impl Backups {
             let is_checked =
                 known.is_some_and(|known| known.state == BackupState::Completed && known.began_at == view.began_at);
             if !is_checked && let Some(message) = doubt_of(&archive, &backup, self.now()).await {
-                // Not remembered, as nothing here would end it.
+                // Do not remember this view, because nothing on this node would ever finish it.
                 return Ok(BackupView { state: BackupState::Running, ended_at: None, message, ..view });
             }
             remember(&mut self.views(), view.clone());
@@ -103,7 +104,7 @@ impl Backups {
         }
         let is_given_up = |view: &&BackupView| view.state == BackupState::Failed && view.ended_at.is_some();
         if let Some(view) = known.as_ref().filter(is_given_up).filter(|view| view.made_for == made_for) {
-            // Who knows of that and asks again wants another attempt.
+            // A caller that has seen the failure and asks again wants a new attempt.
             self.views().remove(name);
             return Ok(view.clone());
         }
@@ -149,12 +150,14 @@ impl Backups {
         Ok(view)
     }
 
-    /// As what is archived says it, which a backup is compared with; by this node's clock until it is known what others say.
+    /// Returns the time by the clock of archived entries, with which backups are compared. Uses the local clock until
+    /// the peers' clocks are known.
     fn now(&self) -> u64 {
         task::time_of_day().saturating_add_signed(self.peers.ahead().unwrap_or_default())
     }
 
-    /// Removes a backup, where it is the one that is meant; what no other needs goes in the background.
+    /// Removes a backup, unless it was made for something other than `made_for`. Data that no other backup needs is
+    /// pruned in the background.
     pub(crate) async fn remove_backup(self: &Arc<Self>, name: &str, made_for: Option<&str>) -> Result<(), String> {
         let archiver = self.archiver.clone().ok_or(NO_ARCHIVE)?;
         let archive = archiver.archive().await.map_err(|error| error.to_string())?;
@@ -167,12 +170,12 @@ impl Backups {
             match archive.backup(name).await {
                 Ok(there) if is_another(there.made_for.as_deref()) => return Ok(()),
                 Ok(_) => {}
-                // What cannot be read is nobody's, and no backup.
+                // An unreadable record has no owner, and is not a backup.
                 Err(error) if error.is_lost() => {}
                 Err(error) => return Err(format!("whose backup {name} is cannot be read: {error}")),
             }
         }
-        // Any broker may be making it. It goes also from an archive that is too full to take this.
+        // Any broker may still be making it. Remove it even if the archive is too full for the note.
         if let Some(made_for) = made_for
             && let Err(error) = archive.note_removal(name, made_for).await
         {
@@ -184,7 +187,8 @@ impl Backups {
         Ok(())
     }
 
-    /// The shards that the cluster has now: after a start this copy of the catalogue is as old as its snapshot.
+    /// Returns the cluster's current shards. Catches up first, because after a start the local catalogue is as old as
+    /// its snapshot.
     async fn shards_to_back_up(&self) -> Result<Vec<u32>, String> {
         self.catalogue.catch_up().await.map_err(|refusal| refusal.to_string())?;
         let shards = self.catalogue.read(|catalogue| catalogue.records.shards.keys().copied().collect::<Vec<_>>());
@@ -193,7 +197,7 @@ impl Backups {
 
     /// Gathers the bases of all shards, the catalogue's last, and then where they end.
     async fn gather(&self, archiver: &Archiver, view: &BackupView) -> Result<Backup, NotMade> {
-        // What it is made of stays meanwhile, whatever other backups go.
+        // Keeps this backup's data from being pruned when other backups are removed.
         let _being_made = archiver.needs.read().await;
         let shards = self.shards_to_back_up().await?;
         let of_all = u32::try_from(shards.len() + 1).unwrap_or(u32::MAX);
@@ -220,12 +224,12 @@ impl Backups {
         self.go_on_with(view, |view| {
             "all shards are in the archive, and it is being recorded".clone_into(&mut view.message)
         })?;
-        // The catalogue's cut may have its queues in another one, of which there is nothing here.
+        // The catalogue's cut may place a replaced shard's queues in a new shard that this backup lacks.
         let shards = self.shards_to_back_up().await?;
         if let Some(cut) = cuts.iter().find(|cut| cut.group != CATALOGUE_GROUP && !shards.contains(&cut.group)) {
             return Err(NotMade::replaced(cut.group));
         }
-        // A message may have been passed on to one of its queues.
+        // A message may have been forwarded to a queue in the new shard.
         if let Some(shard) = shards.iter().find(|shard| cuts.iter().all(|cut| cut.group != **shard)) {
             return Err(format!("shard {shard} was made meanwhile").into());
         }
@@ -254,26 +258,28 @@ impl Backups {
                 };
             }
         }
-        // Who removed it while it was written found nothing to remove.
+        // A removal that ran while the record was being written found nothing to remove.
         if archive.is_removed(&backup).await {
             archive.remove_backup(&backup.name).await.map_err(|error| error.to_string())?;
             return Err(REMOVED.to_owned().into());
         }
-        // Until it was there no other broker knew that its bases are needed: they may have gone with another backup.
+        // Until the record existed, no other broker knew that its bases are needed. They may have been pruned with
+        // another backup.
         let Some(why) = why_to_remove(&archive, &backup).await else { return Ok(backup) };
         archive.remove_backup(&backup.name).await.map_err(|error| error.to_string())?;
         Err(why.into())
     }
 
-    /// Notes how far a backup is that was begun so, unless it was removed meanwhile.
+    /// Updates the progress of the backup `begun`, unless it was removed meanwhile.
     fn go_on_with(&self, begun: &BackupView, note: impl FnOnce(&mut BackupView)) -> Result<(), NotMade> {
         let mut backups = self.views();
         let known = backups.get_mut(&begun.name).filter(|known| known.began_at == begun.began_at);
         known.map(note).ok_or_else(|| REMOVED.to_owned().into())
     }
 
-    /// Has all shards cut anew, now that their bases are there, and then the catalogue; and only then asks where their logs end.
-    /// So whatever was confirmed before something was settled or deleted in any cut is before the end of its own shard.
+    /// Once the bases exist, takes a new cut of every shard, then of the catalogue, and only then asks where their logs
+    /// end. So anything that was confirmed before a settlement or deletion in any cut lies before the end of its own
+    /// shard.
     async fn end_together(
         &self,
         cuts: Vec<ShardCut>,
@@ -287,7 +293,8 @@ impl Backups {
             let cut = |cut: ShardCut| self.back_up_shard(cut.group, backup, BackupStep::Cut, Some(cut), got_on);
             cuts.extend(try_join_all(wave.into_iter().map(cut)).await?);
         }
-        // The catalogue is asked only to have its cut archived: a backup has nothing of it behind that.
+        // The catalogue is asked only so that its cut gets archived. A backup includes no catalogue entries after the
+        // cut.
         let end = |(cut, _): (ShardCut, u64)| {
             let step = BackupStep::End { base: cut.base.clone() };
             self.back_up_shard(cut.group, backup, step, Some(cut), got_on)
@@ -296,8 +303,8 @@ impl Backups {
         Ok(ended.into_iter().map(|(cut, _)| cut).collect())
     }
 
-    /// Asks whoever leads a shard for a step, until that is done, or another shard has taken its place; or until none of the
-    /// backup got on for long, as one shard waits for another.
+    /// Polls the shard's leader until `step` is done, the shard is replaced, or the whole backup has stalled. Any
+    /// shard's progress counts, because shards wait for each other.
     async fn back_up_shard(
         &self,
         shard: u32,
@@ -315,7 +322,7 @@ impl Backups {
                 return Ok(cut);
             }
             match now {
-                // What was given up begins anew: that alone gets nothing on.
+                // A failed step restarts, which by itself is not progress.
                 Some(ShardBackup::Failed { reason }) => why = Some(reason),
                 Some(ShardBackup::Running { progress }) if progress > 0 && progress != seen => {
                     seen = progress;
@@ -357,8 +364,8 @@ impl Backups {
     }
 }
 
-/// Remembers a backup, and forgets the oldest where there are too many: none that is being made, which would be taken for one
-/// that was removed meanwhile.
+/// Remembers a backup, and evicts the oldest if there are too many. Never evicts a running backup, which would then
+/// appear to have been removed.
 fn remember(backups: &mut BTreeMap<String, BackupView>, view: BackupView) {
     while backups.len() >= MOST_BACKUPS {
         let ended = backups.values().filter(|view| view.state != BackupState::Running);
@@ -368,15 +375,15 @@ fn remember(backups: &mut BTreeMap<String, BackupView>, view: BackupView) {
     backups.insert(view.name.clone(), view);
 }
 
-/// Whether nobody is about to remove a base that a backup names; an error where one is gone.
+/// Whether none of the backup's bases is about to be removed. Fails if one is already gone.
 async fn all_stay(archive: &Archive, backup: &Backup) -> Result<bool, ArchiveError> {
-    // All at once: one after the other, a store that is far away takes longer than anybody waits for an answer.
+    // Check concurrently. With a distant store, sequential checks would exceed the caller's timeout.
     let looks = join_all(backup.shards.iter().map(|cut| stays(archive, cut))).await;
     looks.into_iter().find(|look| !matches!(look, Ok(true))).unwrap_or(Ok(true))
 }
 
 async fn stays(archive: &Archive, cut: &ShardCut) -> Result<bool, ArchiveError> {
-    // In this order: the note goes after the base.
+    // Order matters, because the note is removed after the base.
     if read_patiently(|| archive.is_going(cut.group, &cut.base)).await? {
         return Ok(false);
     }
@@ -384,7 +391,7 @@ async fn stays(archive: &Archive, cut: &ShardCut) -> Result<bool, ArchiveError> 
     Ok(true)
 }
 
-/// Why the broker that has just written a backup removes it again.
+/// Returns the reason, if any, why the broker that has just written `backup` must remove it again.
 async fn why_to_remove(archive: &Archive, backup: &Backup) -> Option<String> {
     match all_stay(archive, backup).await {
         Ok(false) => Some("one of its bases goes, as no other backup needs it".to_owned()),
@@ -393,8 +400,8 @@ async fn why_to_remove(archive: &Archive, backup: &Backup) -> Option<String> {
     }
 }
 
-/// Why the broker that has just written a backup may yet remove it. No other one does that: a note stays also where its base does,
-/// and the backup may have been said to be complete.
+/// Returns why the broker that has just written `backup` may still remove it. No other broker does so: a note remains
+/// even if its base is kept, and the backup may already have been reported complete.
 async fn doubt_of(archive: &Archive, backup: &Backup, now: u64) -> Option<String> {
     if now.abs_diff(backup.ended_at) >= CHECKED_WITHIN {
         return None;

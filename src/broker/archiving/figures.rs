@@ -1,26 +1,26 @@
-//! How it is with the archive, in figures.
+//! Statistics of archiving and backups.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// Bounds of how long entries waited until they were archived, in milliseconds.
+/// Histogram bounds for the archiving lag, in milliseconds.
 pub const LAG_BOUNDS: [u64; 9] = [100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 120_000];
 
-/// How it is with what a node archives.
+/// A node's archiving statistics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchiveFigures {
-    /// Why the last thing was not archived, and since when nothing is, in milliseconds since 1970; none where all is well.
+    /// The last error, and since when archiving has been failing, in milliseconds since 1970; `None` if it works.
     pub failing: Option<(String, u64)>,
     /// The destination was reached at least once since the start.
     pub reached: bool,
-    /// The destination was found at the start to write over what is there. All is archived there all the same.
+    /// At startup, the destination was found to overwrite existing objects. Archiving continues anyway.
     pub writes_over: bool,
-    /// All that the shards which this node leads confirmed before this time is archived, in milliseconds since 1970; none
-    /// before that is known.
+    /// Everything that the shards led by this node confirmed before this time is archived. In milliseconds since 1970;
+    /// `None` until known.
     pub archived_until: Option<u64>,
-    /// How long the oldest entry waits that is not archived, of the shards that this node leads; at most as long as this node
-    /// has seen it wait, also as a mirror.
+    /// How long the oldest unarchived entry of the shards led by this node has waited. Counts only the time that this
+    /// node has observed, as leader or follower.
     pub lag: Duration,
     /// Bytes of the log that are kept on the disk because they are not archived.
     pub held_bytes: u64,
@@ -28,7 +28,7 @@ pub struct ArchiveFigures {
     pub bytes: u64,
     /// Parts of the log that were archived since the start.
     pub parts: u64,
-    /// Gaps that came into the archive since the start, because it was out of reach for too long.
+    /// Gaps that occurred since the start because the archive was unreachable for too long.
     pub gaps: u64,
     /// When the last gap came, in milliseconds since 1970.
     pub last_gap_at: Option<u64>,
@@ -39,7 +39,7 @@ pub struct ArchiveFigures {
     pub lag_sum: Duration,
 }
 
-/// Where a backup is.
+/// The state of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupState {
     /// It is being made.
@@ -55,13 +55,13 @@ pub enum BackupState {
 pub struct BackupView {
     /// Its name.
     pub name: String,
-    /// What it was made for, as was said when it was asked for first.
+    /// What it was made for, as given in the first request.
     pub made_for: Option<String>,
-    /// Where it is.
+    /// Its state.
     pub state: BackupState,
     /// Shards that are done, the catalogue among them.
     pub shards_done: u32,
-    /// All of them.
+    /// The total number of shards.
     pub shards: u32,
     /// Bytes of its bases so far, before they are compressed.
     pub bytes: u64,
@@ -69,6 +69,6 @@ pub struct BackupView {
     pub began_at: u64,
     /// When it ended, in milliseconds since 1970.
     pub ended_at: Option<u64>,
-    /// Why it was given up; else what it is at.
+    /// The reason for its failure, or else its current activity.
     pub message: String,
 }

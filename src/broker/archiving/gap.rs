@@ -1,4 +1,5 @@
-//! A gap is noted in the archive while the base is made that ends it: that says so only when it is finished, after hours maybe.
+//! Notes a gap in the archive while its closing base is written. The base records the gap only when it is finished,
+//! which may take hours.
 
 use std::pin::pin;
 
@@ -7,10 +8,10 @@ use tokio::time::sleep;
 
 use super::{base::PAUSE, contact::Contact};
 
-/// Notes a gap, and waits for its base. The note is tried again meanwhile: the archive is away as a rule when a gap begins. The
-/// base goes on without it, and is what tells how it is with the archive.
+/// Notes a gap and waits for its `base`. Retries the note meanwhile, because the archive is usually unreachable when a
+/// gap starts. The base proceeds without the note, and only the base reports the archive's health.
 pub(super) async fn note_during<T>(contact: &Contact, group: u32, note: GapNote, base: impl Future<Output = T>) -> T {
-    // Once in any case: a base may fail sooner than this is written, and each time.
+    // Always try once first, because the base may fail every time before the note is written.
     if try_to_note(contact, group, note).await {
         return base.await;
     }
@@ -31,7 +32,7 @@ pub(super) async fn note_during<T>(contact: &Contact, group: u32, note: GapNote,
     base.await
 }
 
-/// Returns whether the note is there. It waits for no bandwidth: the gap may have come for want of that.
+/// Returns whether the note was stored. It bypasses the rate limit, because lack of bandwidth may have caused the gap.
 async fn try_to_note(contact: &Contact, group: u32, note: GapNote) -> bool {
     let Ok(archive) = contact.archive().await else { return false };
     let put = archive.note_gap(group, &note).await;

@@ -17,44 +17,45 @@ use tokio::{
 use super::{Archiver, ArchivingError};
 use crate::metadata::CATALOGUE_GROUP;
 
-/// Jobs that are remembered.
+/// The maximum number of remembered jobs.
 const MOST_JOBS: usize = 4096;
-/// How long a job is wanted after it was asked for. Who makes a backup asks several times a second, and waits five for an answer.
+/// How long a job stays wanted after the last request. The coordinator polls several times a second, with a timeout of
+/// five seconds.
 const WANTED_FOR: Duration = Duration::from_secs(15);
 
-/// What a backup wants of a shard. No shard is asked for one before all have done the one before:
+/// A step that a backup requests from a shard. No step starts until all shards have finished the previous one:
 /// docs/decisions/0055-what-is-passed-on-during-a-backup.md.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum BackupStep {
-    /// A base, with a cut that can be restored by itself. An earlier version knows no other step: it names none, which is this
-    /// one, and answers each of them as this one.
+    /// A base, with a cut that can be restored by itself. Earlier versions know only this step: their requests name
+    /// none, which means this one, and they treat every request as this one.
     Base,
     /// A cut as of now. It need not be archived yet.
     Cut,
-    /// How far the log goes now, once it is archived from behind this base up to there.
+    /// The current end of the log, reported once everything from `base` to there is archived.
     End { base: String },
 }
 
-/// How far a shard is in a step of a backup.
+/// A shard's progress in a backup step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ShardBackup {
-    /// It is being made, or waits for others. The number changes as long as any of them gets on; 0 where none did yet.
+    /// The step is running, or waits for other jobs. `progress` changes while any of them advances; 0 if none has yet.
     Running { progress: u64 },
     /// It is in the archive.
     Done { base: String, upto: u64, digest: String, bytes: u64 },
     /// It was given up.
     Failed { reason: String },
-    /// The cut is behind this entry.
+    /// The cut is after entry `upto`.
     Cut { upto: u64, digest: String },
     /// All is archived up to this entry.
     Ended { last: u64 },
-    /// The log behind the base has a gap: to ask again does not help.
+    /// The log after the base has a gap, so retrying does not help.
     Broken,
 }
 
 impl ShardBackup {
-    /// The cut once the step is done, which may go on with that of the step before; and bytes of a base. None for an
-    /// end before that cut, which may not be archived then.
+    /// If the step is done, returns the cut, which may build on the previous step's cut `before`, and the bytes of a
+    /// base. Returns `None` for an end before that cut, because the cut might then not be archived.
     pub(crate) fn cut(&self, group: u32, before: Option<&ShardCut>) -> Option<(ShardCut, u64)> {
         match self.clone() {
             Self::Done { base, upto, digest, bytes } => {
@@ -71,22 +72,23 @@ impl ShardBackup {
     }
 }
 
-/// One, as it is now.
+/// The current state of a job.
 struct Job {
     state: ShardBackup,
-    /// When it was asked for last.
+    /// When it was last requested.
     asked_at: Instant,
 }
 
 /// Backup, shard and step.
 type Key = (String, u32, BackupStep);
 
-/// What this node makes, or made, for backups.
+/// This node's running and finished backup jobs.
 pub(crate) struct Jobs {
     known: Mutex<BTreeMap<Key, Arc<Mutex<Job>>>>,
-    /// One at a time: clients are served meanwhile.
+    /// Allows one base at a time, because clients are served meanwhile.
     pub(super) turn: Arc<Semaphore>,
-    /// The same for cuts. They wait for no base: what is published meanwhile is restored as if none of it was settled.
+    /// The same for cuts. They do not wait for bases, because messages published meanwhile are restored as if none was
+    /// settled.
     cuts: Arc<Semaphore>,
 }
 
@@ -97,8 +99,8 @@ impl Default for Jobs {
 }
 
 impl Jobs {
-    /// What a backup is called here. One of the same name that was made before, and removed, is another one; and the oldest is the
-    /// first in order, as what was made for that is forgotten first.
+    /// Returns a backup's job name. It differs from that of an earlier, removed backup with the same name. The oldest
+    /// backup sorts first, so that its jobs are forgotten first.
     pub(crate) fn name_of(backup: &str, began_at: u64) -> String {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::BackupOfOldCuts.is_set() {
@@ -107,7 +109,7 @@ impl Jobs {
         format!("{began_at:020} {backup}")
     }
 
-    /// How far a shard is in a step of a backup, which is begun where it is not, or was given up before.
+    /// Returns a shard's progress in a backup step. Starts the step if it is new, or has failed earlier.
     pub(crate) fn ask<M: Machine>(
         &self,
         backup: &str,
@@ -165,8 +167,8 @@ impl Jobs {
     }
 }
 
-/// Waits for the turn of a job, and gives the job up where nobody asks for it any more by then: no leader is told that a backup was
-/// given up or removed. Who does ask again has it begun anew.
+/// Waits for a job's turn, and fails the job if nobody polls it any more by then: leaders are not notified when a
+/// backup is abandoned or removed. Asking again restarts it.
 async fn turn_of<'a>(job: &Mutex<Job>, turns: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
     let turn = turns.acquire().await.ok()?;
     let mut job = lock(job);

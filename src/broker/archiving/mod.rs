@@ -1,4 +1,4 @@
-//! What a node writes into its cluster's archive, and reads from another's.
+//! Writes this cluster's archive, and restores from another cluster's.
 //!
 //! ```text
 //!   a group that this node leads --committed entries--> archiver.rs --parts of the log--> Archive
@@ -100,21 +100,21 @@ pub use source_error::SourceError;
 /// How long it may take to open an archive.
 const OPENED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Opens an archive, with what is known of it now: credentials may have changed. Cheap to clone.
+/// Opens an archive with the current settings, because credentials may change. Cheap to clone.
 #[derive(Clone)]
 pub struct ArchiveOpener {
     open: Arc<dyn Fn() -> Result<Archive, String> + Send + Sync>,
-    /// Held by the thread that opens it: where that hangs, no other one does.
+    /// Held by the opening thread, so that at most one thread can hang.
     turn: Arc<Mutex<()>>,
 }
 
 impl ArchiveOpener {
-    /// What opens it, and may block; an error is a sentence.
+    /// `open` opens the archive and may block. Its error is a sentence.
     pub fn new(open: impl Fn() -> Result<Archive, String> + Send + Sync + 'static) -> Self {
         Self { open: Arc::new(open), turn: Arc::default() }
     }
 
-    /// Not on a thread that serves: a directory may be on a file server that does not answer.
+    /// Opens the archive on a blocking thread, because a directory may be on an unresponsive file server.
     pub(crate) async fn open(&self) -> Result<Archive, String> {
         let this = self.clone();
         let opened = async move {
@@ -139,45 +139,45 @@ pub struct Archiving {
     pub archive: ArchiveOpener,
     /// The cluster's name, for people to read.
     pub cluster: String,
-    /// Most bytes of the log that are kept on this node's disk because they are not archived yet.
+    /// The maximum bytes of unarchived log that this node retains on disk.
     pub most_held_bytes: u64,
-    /// Most bytes that this node gives to the archive a second; as many as there are where there is none.
+    /// This node's upload limit in bytes per second; `None` means unlimited.
     pub most_bytes_a_second: Option<u64>,
 }
 
 /// Something was not archived.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ArchivingError {
-    /// It cannot be opened.
+    /// The archive cannot be opened.
     #[error("{0}")]
     Open(String),
     /// The archive refused.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// This node's own disk, or its replica.
+    /// Reading from the local disk or replica failed.
     #[error("cannot read what is to be archived: {0}")]
     Read(#[from] std::io::Error),
-    /// It is another one's to archive.
+    /// Another node leads the shard, and must archive it.
     #[error("another broker leads shard {0} now")]
     NotLeader(u32),
-    /// Whether it is still this node's to archive is not known. That says nothing of the archive.
+    /// This node cannot confirm that it still leads the shard. This is not a failure of the archive.
     #[error("no majority of the mirrors of shard {0} follows its leader: bring back the brokers that are away")]
     NoMajority(u32),
-    /// Its replica here stands still. That says nothing of the archive either.
+    /// The local replica has stalled. This is not a failure of the archive either.
     #[error(
         "the leader of shard {0} has applied nothing for minutes: look at its disk, and whether its mirrors are there"
     )]
     NotApplied(u32),
-    /// Something else is in the place of what is to be archived.
+    /// The archive already has different data at this position.
     #[error(transparent)]
     Astray(#[from] Astray),
-    /// The log that waited for a base was let go of, and that base is of no use without it.
+    /// The log that waited for a base was dropped, and the base is useless without it.
     #[error("more came in shard {0} than may wait for the base that ends its gap")]
     Outrun(u32),
-    /// Who led before has written a base while it was looked where the archive ends. The next step looks anew.
+    /// The previous leader wrote a base during the search for the archive's end. The next step searches again.
     #[error("the archive of shard {0} got another base while its end was looked for")]
     Overtaken(u32),
-    /// Some of the log was let go of between a backup's base and its end.
+    /// Log entries between a backup's base and its end were dropped.
     #[error("the archive got a gap in shard {0} while its backup was made; it begins anew")]
     Broken(u32),
 }

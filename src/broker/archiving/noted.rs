@@ -1,5 +1,5 @@
-//! `archived.json`: how far each group's log was archived, as far as this node knew. What it says may be old, and is never
-//! too much: after a start, what follows is kept whole until the archive, or a leader, says more.
+//! `archived.json`: how far this node knew each group's log to be archived. It may be stale, but never overstates.
+//! After a start, all later entries are retained until the archive or a leader reports more progress.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -8,8 +8,8 @@ use ferrymq_journal::{Disk, atomic_file};
 /// The name of the file, in the data directory.
 pub(crate) const NAME: &str = "archived.json";
 
-/// The first entry of each group that is not archived. Nothing where there is no such file, or none that can be understood:
-/// then all is kept.
+/// Returns each group's first unarchived entry. If the file is missing or invalid, the result is empty and everything
+/// is retained.
 pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> BTreeMap<u32, u64> {
     let path = directory.join(NAME);
     let read =
@@ -24,11 +24,11 @@ pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> BTreeMap<u32, u64> {
     }
 }
 
-/// Puts it in the place of what was there. Blocks.
+/// Replaces the file. Blocks.
 ///
 /// # Errors
 ///
-/// The disk's own.
+/// Any I/O error from the disk.
 pub(crate) fn write(disk: &dyn Disk, directory: &Path, archived: &BTreeMap<u32, u64>) -> io::Result<()> {
     let bytes = serde_json::to_vec(archived).map_err(io::Error::other)?;
     atomic_file::replace(disk, &directory.join(NAME), &bytes)

@@ -1,4 +1,4 @@
-//! How far a group's log is archived, as its leader of this term found and made it.
+//! The archiving progress of a group's log, as tracked by its leader in the current term.
 
 use std::{
     sync::{
@@ -14,65 +14,65 @@ use tokio::time::Instant;
 
 use super::{ArchivingError, Astray, reading::unless_lost};
 
-/// Bytes of a part of the log, before it is compressed. A part is read by whichever thread is idle, and the allocator keeps
-/// for each of them what it needed for that: large parts take many times their size of memory.
+/// Uncompressed bytes per log part. Any idle thread may read a part, and the allocator keeps that memory per thread, so
+/// large parts use many times their size.
 pub(super) const PART_BYTES: usize = 2 << 20;
-/// A base is made when so much of the log was archived since the last one, or twice as much as that had.
+/// A new base is due after this many bytes of log, or twice the size of the last base if that is more.
 const BASE_AFTER_BYTES: u64 = 1 << 30;
-/// How long a group is looked at more often after it had enough for a part.
+/// How long a group is polled more often after it had enough for a part.
 const BUSY: Duration = Duration::from_secs(1);
-/// How many entries before the last one of the archive are compared at most. Each may be a part of its own, which is read.
+/// The maximum number of entries compared before the last archived one. Each may require reading a separate part.
 const MOST_BEFORE: u64 = 16;
 
-/// The log goes on behind a gap, and none of it can be restored before there is a base.
+/// A base that is still owed. The log continues after a gap, but cannot be restored until that base exists.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owed {
-    /// What was confirmed before this time is before the gap, in milliseconds since 1970; 0 where that is not known.
+    /// Everything confirmed before this time precedes the gap. In milliseconds since 1970; 0 if unknown.
     pub(super) until: u64,
-    /// Since when this leader knows that something waits.
+    /// Since when this leader has known of waiting entries.
     pub(super) since: Instant,
 }
 
-/// Where the archive of a group ends, and what waits behind that.
+/// The end of a group's archive, and the backlog after it.
 #[derive(Debug, Clone)]
 pub(super) struct Place {
     pub(super) term: u64,
     /// Index of the first entry that is not archived.
     pub(super) next: u64,
-    /// The term of the entry before that; 0 where there is none.
+    /// The term of the entry before `next`; 0 if there is none.
     pub(super) term_before: u64,
-    /// From this entry on the archive has all, up to `next`.
+    /// The archive is contiguous from this entry up to `next`.
     pub(super) unbroken_from: u64,
     /// When the last gap ended, in milliseconds since 1970.
     pub(super) gap_at: Option<u64>,
-    /// The base at `unbroken_from` is of no use before `next` is this entry.
+    /// The base at `unbroken_from` is unusable until `next` reaches this entry.
     whole_at: u64,
-    /// As of the last stand-in for a base. It counts until there is a base at `unbroken_from`, or behind that.
+    /// The base owed as of the last stand-in. It applies until there is a base at or after `unbroken_from`.
     owed: Option<Owed>,
-    /// What is there behind `next` is damaged, and nothing can go in its place.
+    /// The archived data after `next` is damaged, and cannot be overwritten.
     pub(super) is_torn: bool,
     /// The last base that was found is damaged.
     lost_base: bool,
-    /// What was confirmed before this time is archived, in milliseconds since 1970; 0 where that is not known.
+    /// Everything confirmed before this time is archived. In milliseconds since 1970; 0 if unknown.
     pub(super) until: u64,
-    /// Since when the next part is gathered, or on its way. What is in it may have waited for longer.
+    /// Since when the next part has been accumulating or in flight. Its entries may have waited longer.
     pub(super) waits_since: Option<Instant>,
-    /// Bytes that wait, as far as they were counted, and the first entry that was not.
+    /// The backlog bytes counted so far, and the first uncounted entry.
     waiting: (usize, u64),
     /// When there was last enough for a part.
     full_at: Option<Instant>,
-    /// Bytes archived since the last base. Of all copies, as a base is made while the log goes on.
+    /// Bytes archived since the last base. Shared by all clones, because the log continues while a base is written.
     since_base: Arc<AtomicU64>,
     /// Bytes of the last base.
     base_bytes: Arc<AtomicU64>,
-    /// The entry behind the base that has the most; 0 where none is known.
+    /// The entry after the most advanced base; 0 if none is known.
     behind_base: Arc<AtomicU64>,
-    /// Others know that it is archived up to here.
+    /// The value of `next` that was last reported to the peers.
     pub(super) told: u64,
 }
 
 impl Place {
-    /// Looks in the archive.
+    /// Reads the group's progress from the archive.
     pub(super) async fn find<M: Machine>(
         archive: &Archive,
         group: &Group<M>,
@@ -81,7 +81,7 @@ impl Place {
         Self::find_behind(archive, group, term, &archive.bases(group.id()).await?).await
     }
 
-    /// Looks in the archive, which had these bases a moment ago.
+    /// Reads the group's progress from the archive, given a recent listing of its `bases`.
     pub(super) async fn find_behind<M: Machine>(
         archive: &Archive,
         group: &Group<M>,
@@ -120,9 +120,10 @@ impl Place {
             break;
         }
         let (mut parts, bytes) = archive.log_and_bytes_from(id, place.next).await?;
-        // Or no base would ever be due where leaders change often. It is too little by what compression has saved.
+        // Otherwise no base would ever be due if leaders change often. This undercounts by what compression has saved.
         place.has_archived(bytes);
-        // That of a backup which began before anything was archived. Where the log before it is gone, the archive begins with it.
+        // The base belongs to a backup that started before anything was archived. If the log before it is gone, the
+        // archive starts with it.
         if let Some(base) = last_base.as_ref().filter(|_| place.next == 0 && parts.is_empty())
             && (group.held_from() > 0 || group.committed(0, 1).await?.first > 0)
         {
@@ -134,7 +135,8 @@ impl Place {
             // The log before the base has the term.
             parts = archive.log_from(id, 0).await?;
         }
-        // Who led before may write still. What tells of a gap is there before the log behind it: so it is seen now, where that was.
+        // The previous leader may still be writing. A gap's record is written before the log after it, so if that log
+        // was listed, the record is visible now.
         if archive.bases(id).await?.last() != bases.last() {
             return Err(ArchivingError::Overtaken(id));
         }
@@ -148,7 +150,8 @@ impl Place {
             last_part = Some(part);
             break;
         }
-        // Or an earlier base has it, as that of a gap: the log goes on behind that one, and not where it ended before.
+        // Or an earlier base has the term, such as a gap's base. Then the log continues after that base, not at its
+        // previous end.
         if lacks_term
             && (place.next < log_from || last_part.is_none())
             && let Some(before) = base_at(archive, id, bases, log_from - 1).await?
@@ -157,15 +160,15 @@ impl Place {
             place.is_torn = false;
         }
         if place.lost_base {
-            // It may have told of a gap anywhere in the log that is there.
+            // The lost base may have recorded a gap anywhere in the existing log.
             place.unbroken_from = place.unbroken_from.max(place.next);
         }
         let compared =
             place.compare(archive, group, (last_base.as_ref(), ends_with_base), last_part.as_ref(), &parts).await;
         match compared {
-            // What tells the two apart may be let go of before the next leader looks.
+            // The entries that distinguish the two histories may be purged before the next leader checks.
             Err(ArchivingError::Astray(astray)) => {
-                // Where the archive has only a base, a leader that has let go of its log looks for the note behind that.
+                // If the archive has only a base, a leader that has purged its log looks for the note after that base.
                 let next = last_base.filter(|_| place.next == 0).map_or(place.next, |base| base.index + 1);
                 note_astray(archive, id, next).await;
                 Err(astray.into())
@@ -178,8 +181,8 @@ impl Place {
         }
     }
 
-    /// That nothing says that this group has another history than the last base and the last part of the log. Returns whether the
-    /// last entry could be compared. `firsts` is where parts begin.
+    /// Checks for signs that the group's history differs from the last base and the last log part. Returns whether the
+    /// last entry could be compared. `firsts` holds the first index of each part.
     async fn compare<M: Machine>(
         &self,
         archive: &Archive,
@@ -191,13 +194,13 @@ impl Place {
         if let Some(base) = base {
             follows(group, base.index, None).await?;
             if ends_with_base && group.held_from() < self.next {
-                // This replica never heard that it is archived so far.
+                // This replica never learned that the log is archived this far.
                 follows_base(archive, group, self.next - 1, self.term_before, base.last_command).await?;
             } else if self.next <= base.index && group.held_from() <= base.index {
-                // The log up to it is not archived, and that of another history would count as its own.
+                // The log up to the base is not archived, and the log of another history would pass for the base's own.
                 follows_state(group, base.index, base.term, base.last_command).await?;
             } else if part.is_some() {
-                // The log behind it may have no command.
+                // The log after the base may have no command.
                 follows_command(group, self.next.saturating_sub(1), base.last_command).await?;
             }
         }
@@ -210,18 +213,19 @@ impl Place {
         self.next > 0 || self.unbroken_from > 0 || self.is_torn || self.lost_base
     }
 
-    /// All before this entry is archived, or not to be; the one before it is of this term.
+    /// Continues at `next`: all earlier entries are archived or skipped, and the last of them has `term_before`.
     pub(super) fn go_on_at(&mut self, next: u64, term_before: u64) {
         (self.next, self.term_before, self.waits_since, self.waiting) = (next, term_before, None, (0, next));
     }
 
-    /// The log counts from behind this base on, or behind what stands in for one.
+    /// Starts the contiguous log after `base`, which may be a stand-in.
     pub(super) fn begin_behind(&mut self, base: &Base) {
         if base.is_stand_in() {
             let until = base.gap.map_or(0, |gap| gap.complete_until);
             let since = self.waits_since.unwrap_or_else(Instant::now);
             self.owed = self.owed().or(Some(Owed { until, since }));
-            // Where a gap comes though the log does not wait, the archive is too slow for both: then the base goes first.
+            // If a gap occurs although the log does not wait, the archive is too slow for both. Then the base goes
+            // first.
             self.whole_at = 0;
         } else {
             self.has_base(base);
@@ -238,12 +242,13 @@ impl Place {
         self.behind_base.fetch_max(base.index + 1, Ordering::Relaxed);
     }
 
-    /// A base was given up, as the log behind it was let go of.
+    /// Records that a base was abandoned because the log after it was dropped.
     pub(super) fn note_outrun(&mut self) {
         self.whole_at = u64::MAX;
     }
 
-    /// A gap that begins now leaves the last base without the log that it needs, and so it would be with the next one.
+    /// Whether a gap starting now would leave the last base without the log that it needs. The next base would fare the
+    /// same.
     pub(super) fn is_outrun(&self) -> bool {
         self.next < self.whole_at
     }
@@ -253,18 +258,18 @@ impl Place {
         self.owed.filter(|_| self.behind_base.load(Ordering::Relaxed) < self.unbroken_from)
     }
 
-    /// So many bytes of the log were archived.
+    /// Records that `bytes` more bytes of the log were archived.
     pub(super) fn has_archived(&self, bytes: u64) {
         self.since_base.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// One is owed; or a restore would have to go through so much of the log that another base is better.
+    /// Whether a base is owed, or a restore would replay so much log that a new base is worthwhile.
     pub(super) fn wants_base(&self) -> bool {
         let after = BASE_AFTER_BYTES.max(self.base_bytes.load(Ordering::Relaxed).saturating_mul(2));
         self.owed().is_some() || self.since_base.load(Ordering::Relaxed) >= after
     }
 
-    /// Enough waits for a part of its own.
+    /// Whether the backlog is large enough for a part.
     pub(super) fn has_enough<M: Machine>(&mut self, group: &Group<M>) -> bool {
         const ENOUGH: usize = PART_BYTES / 2;
         let (bytes, next) = self.waiting;
@@ -279,27 +284,27 @@ impl Place {
         has
     }
 
-    /// So much comes that it is to be looked at more often.
+    /// Whether the group has so much traffic that it should be polled more often.
     pub(super) fn is_busy(&self) -> bool {
         self.full_at.is_some_and(|at| at.elapsed() < BUSY)
     }
 }
 
-/// Tells later leaders that the archive of a shard, which ends before this entry, has another history.
+/// Leaves a note for later leaders that the shard's archive, which ends before `next`, has a different history.
 pub(super) async fn note_astray(archive: &Archive, shard: u32, next: u64) {
     if let Err(error) = archive.note_astray(shard, next).await {
         tracing::warn!(shard, %error, "the next leader is not told that the archive has another history");
     }
 }
 
-/// The last of these bases of a group that ends with this entry; none where it is damaged.
+/// Returns the last of `bases` that ends at `index`, or `None` if it is damaged.
 async fn base_at(archive: &Archive, group: u32, bases: &[String], index: u64) -> Result<Option<Base>, ArchiveError> {
     let Some(id) = bases.iter().rfind(|id| Base::index_in(id).parse::<u64>() == Ok(index)) else { return Ok(None) };
     unless_damaged(archive, || archive.base(group, id)).await
 }
 
-/// Reads an object; none where it is damaged in the archive, so that nothing can go in its place. What is only damaged on its way
-/// here is no reason for a gap: it is whole the next time, or the record of the cluster comes damaged too.
+/// Reads an object. Returns `None` if it is damaged in the archive, where it cannot be overwritten. Damage in transit
+/// must not cause a gap: in that case a second read succeeds, or the cluster record arrives damaged too.
 pub(super) async fn unless_damaged<T, F>(archive: &Archive, read: impl Fn() -> F) -> Result<Option<T>, ArchiveError>
 where
     F: Future<Output = Result<T, ArchiveError>>,
@@ -326,12 +331,13 @@ fn is_damaged(error: &ArchiveError) -> bool {
     matches!(error, ArchiveError::Object(ObjectError { problem: Problem::Damaged, .. }))
 }
 
-/// That this group goes on behind what the archive has last of it: up to which entry, and that entry where it is at hand.
-/// Returns whether that entry could be compared.
+/// Checks that the group continues an archive that ends at index `last`. `entry` is that entry, if available. Returns
+/// whether it could be compared.
 async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>) -> Result<bool, ArchivingError> {
     let astray = Astray { shard: group.id(), last };
     if group.view().applied < last {
-        // Who leads has committed all that was ever archived. That it still leads must be certain: later leaders believe it.
+        // A leader has committed everything that was ever archived. Confirm leadership first, because later leaders
+        // trust this verdict.
         return Err(match group.committed_by_majority().await {
             Ok(committed) if committed < last => astray.into(),
             _ => ArchivingError::NotLeader(group.id()),
@@ -340,13 +346,13 @@ async fn follows<M: Machine>(group: &Group<M>, last: u64, entry: Option<&Entry>)
     let Some(Entry { term, time, command }) = entry else { return Ok(false) };
     let here = group.committed(last, 1).await?;
     let is_it = |here: &LogEntry| (here.term, here.time, &here.command) == (*term, *time, command);
-    // Where it is not here any more, nobody can tell.
+    // If the local entry is gone, there is no way to tell.
     let Some(here) = here.entries.first().filter(|_| here.first == last) else { return Ok(false) };
     if is_it(here) { Ok(true) } else { Err(astray.into()) }
 }
 
-/// That this group goes on behind the last part of the log; `firsts` is where parts begin. Returns whether its last entry could
-/// be compared.
+/// Checks that the group continues the last log part. `firsts` holds the first index of each part. Returns whether the
+/// part's last entry could be compared.
 async fn follows_log<M: Machine>(
     archive: &Archive,
     group: &Group<M>,
@@ -358,7 +364,8 @@ async fn follows_log<M: Machine>(
     if !is_compared || part.entries.last().is_some_and(|entry| entry.command.is_some()) {
         return Ok(is_compared);
     }
-    // What is no command has only a term, and may be the same in another history: so back to the last command.
+    // An entry without a command has only a term, which may match in another history. So compare back to the last
+    // command.
     let mut earlier: Option<LogPart> = None;
     for index in (last.saturating_sub(MOST_BEFORE)..last).rev() {
         if index < earlier.as_ref().unwrap_or(part).first {
@@ -374,8 +381,8 @@ async fn follows_log<M: Machine>(
     Ok(true)
 }
 
-/// That this group goes on behind a part which was there in the place of its next one. A leader that was replaced cannot tell
-/// where that has more than it has applied, and leaves it to the next one.
+/// Checks that the group continues a `part` that already existed in place of its next one. If the part goes beyond its
+/// applied index, a deposed leader cannot tell, and leaves the check to the next leader.
 pub(super) async fn follows_part<M: Machine>(
     archive: &Archive,
     group: &Group<M>,
@@ -388,14 +395,14 @@ pub(super) async fn follows_part<M: Machine>(
     compared.map(|_| ())
 }
 
-/// That this group has no other entry where a base has its last command, which is given by index and time.
+/// Checks that the group's log does not contradict a base's last `command`, given as index and time.
 async fn follows_command<M: Machine>(
     group: &Group<M>,
     last: u64,
     command: Option<(u64, u64)>,
 ) -> Result<(), ArchivingError> {
     let Some((index, time)) = command else { return Ok(()) };
-    // Terms come again where volumes were brought back, and times do not.
+    // Terms repeat after volumes are rolled back, but times do not.
     let here = group.committed(index, 1).await?;
     if here.first == index && here.entries.first().is_some_and(|here| here.time != time) {
         return Err(Astray { shard: group.id(), last }.into());
@@ -403,7 +410,7 @@ async fn follows_command<M: Machine>(
     Ok(())
 }
 
-/// That this group has no other entries where a base has its last one, of this term, and its last command.
+/// Checks that the group's log contradicts neither a base's `last` entry, of `term`, nor its last command.
 async fn follows_state<M: Machine>(
     group: &Group<M>,
     last: u64,
@@ -417,7 +424,7 @@ async fn follows_state<M: Machine>(
     follows_command(group, last, last_command).await
 }
 
-/// That this group goes on behind a base that ends the archive, with this entry of this term.
+/// Checks that the group continues a base that ends the archive at entry `last` of `term`.
 async fn follows_base<M: Machine>(
     archive: &Archive,
     group: &Group<M>,
@@ -427,14 +434,14 @@ async fn follows_base<M: Machine>(
 ) -> Result<(), ArchivingError> {
     let shard = group.id();
     follows_state(group, last, term, last_command).await?;
-    // Not every base says one: the log before it tells as well, unless it was removed.
+    // Not every base records a last command. The log before it works too, unless it was removed.
     let firsts = archive.log_from(shard, 0).await?;
     let Some(first) = firsts.last().copied() else { return Ok(()) };
     let Some(part) = unless_lost(archive.log_part(shard, first).await)? else { return Ok(()) };
     follows_log(archive, group, &part, &firsts).await.map(|_| ())
 }
 
-/// When the last command among these entries was taken, by their times; those that are no commands have none.
+/// Returns the time of the last command, given the entries' `times`. Entries without a command have no time.
 pub(super) fn last_time(times: impl DoubleEndedIterator<Item = u64>) -> u64 {
     times.rev().find(|time| *time > 0).unwrap_or(0)
 }

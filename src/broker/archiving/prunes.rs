@@ -1,27 +1,27 @@
-//! A node prunes once at a time, however many backups are removed.
+//! A node runs one prune at a time, however many backups are removed.
 
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-/// The prune that is under way, and the one that follows it.
+/// The running prune and the queued one.
 #[derive(Default)]
 pub(crate) struct Prunes {
-    /// Held by the one that is under way, which may take hours.
+    /// Held by the running prune, which may take hours.
     turn: Arc<Mutex<()>>,
-    /// Held by the one that has not begun.
+    /// Held by the queued prune.
     next: Arc<Mutex<()>>,
 }
 
 impl Prunes {
-    /// A prune that waits for its turn. None where one waits already: that has looked at nothing yet, so it also removes what only
-    /// the backups needed that are gone by now.
+    /// Makes `prune` wait for its turn. Returns `None` if one is already queued: it has read nothing yet, so it also
+    /// covers the backups that have been removed by now.
     pub(crate) fn in_turn<F: Future<Output = ()>>(&self, prune: F) -> Option<impl Future<Output = ()> + use<F>> {
         let next = self.next.clone().try_lock_owned().ok()?;
         let turn = self.turn.clone();
         Some(async move {
             let _turn = turn.lock_owned().await;
-            // Before it begins: a backup that it finds may be removed right after.
+            // Release this before pruning, because a backup that the prune sees may be removed right afterwards.
             drop(next);
             prune.await;
         })

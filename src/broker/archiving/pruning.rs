@@ -1,4 +1,4 @@
-//! What no backup needs goes from the archive: in the background, and also after a failure or a stop.
+//! Prunes the archive in the background, and resumes after a failure or a restart.
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -10,17 +10,17 @@ use tokio::time::sleep;
 use super::{Archiver, Backups, is_passing, prune};
 use crate::settings::Settings;
 
-/// How long after a failure a prune is begun anew.
+/// Delay before a failed prune is retried.
 const AGAIN: Duration = Duration::from_secs(300);
-/// How often it is begun, until the next start: each time it lists much of the archive.
+/// The maximum attempts until the next start. Each one lists much of the archive.
 const TRIES: u32 = 12;
 
-/// The file `pruning` in the data directory: a prune was begun and not finished. No start prunes without it, as what is older than
-/// the oldest backup stays until a backup is removed.
+/// The file `pruning` in the data directory, which marks an unfinished prune. A start prunes only if it exists, because
+/// data older than the oldest backup is kept until a backup is removed.
 struct Note {
     disk: Arc<dyn Disk>,
     path: PathBuf,
-    /// Which archive: the next start may have another one. Two volumes that are mounted at the same path are not told apart.
+    /// Identifies the archive, which may differ at the next start. Two volumes mounted at the same path look the same.
     text: String,
 }
 
@@ -39,7 +39,7 @@ impl Note {
         atomic_file::replace(&*self.disk, &self.path, self.text.as_bytes())
     }
 
-    /// Success where there is none, as where the disk was too full for it.
+    /// Succeeds if the file does not exist, for example because the disk was too full to write it.
     fn remove(&self) -> io::Result<()> {
         match self.disk.remove(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -48,7 +48,7 @@ impl Note {
     }
 }
 
-/// No prune waits for a disk that takes nothing.
+/// Only logs a failure, so that an unwritable disk does not block a prune.
 async fn change(note: Arc<Note>, how: fn(&Note) -> io::Result<()>) {
     let changed = task::blocking(move || how(&note)).await.map_err(io::Error::other);
     if let Err(error) = changed.and_then(|changed| changed) {
@@ -57,9 +57,9 @@ async fn change(note: Arc<Note>, how: fn(&Note) -> io::Result<()>) {
 }
 
 impl Backups {
-    /// Removes what no backup needs, in its turn.
+    /// Queues a prune of the data that no backup needs.
     pub(super) fn begin_prune(&self, archiver: &Arc<Archiver>, archive: Archive) {
-        // While nobody knows the time, nothing is old.
+        // While the cluster's time is unknown, nothing counts as old.
         let now = self.peers.time().unwrap_or(0);
         let pruning = prune_to_the_end(archiver.clone(), Note::of(&self.local.settings, &archive), archive, now);
         if let Some(pruning) = archiver.prunes.in_turn(pruning) {
@@ -67,7 +67,7 @@ impl Backups {
         }
     }
 
-    /// Begins the prune anew that was not finished before this start. The archive must be known to be this cluster's.
+    /// Restarts a prune that an earlier run left unfinished. The archive must be known to be this cluster's.
     pub(super) async fn take_up_prune(&self, archiver: &Arc<Archiver>) {
         let Ok(archive) = archiver.archive().await else { return };
         let note = Note::of(&self.local.settings, &archive);
@@ -80,7 +80,7 @@ impl Backups {
 async fn prune_to_the_end(archiver: Arc<Archiver>, note: Arc<Note>, archive: Archive, now: u64) {
     change(note.clone(), Note::write).await;
     for tries in 1..=TRIES {
-        // Its turn may come hours later, when there are other credentials.
+        // Its turn may come hours later, when the credentials have changed.
         let opened = archiver.archive().await.unwrap_or_else(|_| archive.clone());
         let pruned = prune(&opened, &archiver.needs, now).await;
         let Err(error) = pruned else {

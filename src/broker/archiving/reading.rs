@@ -1,4 +1,4 @@
-//! A read from an archive that may be away for a moment.
+//! Retries reads from an archive that may be briefly unreachable.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::base::{PATIENCE, PAUSE, is_passing};
 
-/// How long a read of a restore is tried again. Much less than for a backup: nobody is told meanwhile, and the address may be
-/// wrong.
+/// How long a restore retries a read. Much shorter than for a backup, because nothing is reported meanwhile and the
+/// address may be wrong.
 const PATIENCE_TO_RESTORE: Duration = Duration::from_secs(15);
 
-/// Reads something for a backup, also where the archive is away for some minutes.
+/// Reads for a backup, tolerating an outage of some minutes.
 pub(crate) async fn read_patiently<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
 where
     F: Future<Output = Result<T, ArchiveError>>,
@@ -19,7 +19,7 @@ where
     read_within(PATIENCE, read).await
 }
 
-/// Reads something for a restore, also where the archive is away for a moment.
+/// Reads for a restore, tolerating a brief outage.
 pub(crate) async fn read_to_restore<T, F>(read: impl Fn() -> F) -> Result<T, ArchiveError>
 where
     F: Future<Output = Result<T, ArchiveError>>,
@@ -27,7 +27,7 @@ where
     read_within(PATIENCE_TO_RESTORE, read).await
 }
 
-/// What was read; none where it is damaged or missing, so that the archive does not have it.
+/// Turns the error for a damaged or missing object into `None`.
 pub(super) fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
     match read {
         Err(error) if error.is_lost() => Ok(None),
@@ -35,12 +35,12 @@ pub(super) fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>,
     }
 }
 
-/// Tries a read again for so long. What is damaged, missing or refused is said at once.
+/// Retries `read` for up to `patience`. Fails at once if the object is damaged, missing or refused.
 async fn read_within<T, F>(patience: Duration, read: impl Fn() -> F) -> Result<T, ArchiveError>
 where
     F: Future<Output = Result<T, ArchiveError>>,
 {
-    // From the first failure on: a request that gets no answer takes longer than all of the patience.
+    // Count from the first failure, because one unanswered request takes longer than `patience`.
     let mut failed: Option<Instant> = None;
     loop {
         match read().await {

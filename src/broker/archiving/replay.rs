@@ -1,4 +1,4 @@
-//! The log of a shard, read back from an archive: in order, without a hole, up to the end that is wanted.
+//! Reads a shard's log back from an archive: in order, without holes, up to the requested end.
 
 use bytes::Bytes;
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, LogPart};
@@ -19,26 +19,26 @@ pub(crate) enum ReplayError {
     /// Something in the archive cannot be read.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// Something is not there.
+    /// Entries are missing.
     #[error("entries {from} to {} of the log of shard {group} are not in the archive: object {name} is missing", before - 1)]
     Hole {
         /// The shard.
         group: u32,
-        /// The first that is missing.
+        /// The first missing entry.
         from: u64,
-        /// The first after that.
+        /// The first entry after the hole.
         before: u64,
-        /// What it would be in.
+        /// The object that should contain them.
         name: String,
     },
 }
 
-/// What an archive has of a shard.
+/// A shard's archived base and log.
 pub(crate) struct Replay {
     archive: Archive,
     group: u32,
     upto: Upto,
-    /// What it begins with.
+    /// The base to start from.
     pub(crate) base: Option<Base>,
     /// The parts of the log, by their first entries.
     firsts: Vec<u64>,
@@ -51,16 +51,16 @@ type Listed = (u64, Result<LogPart, ArchiveError>);
 
 /// A log that is being read.
 struct Reading<'a> {
-    /// The parts that begin before this entry were passed over.
+    /// Parts that start before this entry were skipped.
     from: u64,
-    /// The others, as far as they have not come yet.
+    /// The parts that remain to be read.
     rest: BoxStream<'a, Listed>,
     /// The entry that comes next.
     next: u64,
 }
 
 impl Replay {
-    /// Looks what there is.
+    /// Reads the base's record and lists the log parts.
     pub(crate) async fn open(archive: &Archive, source: &ShardSource) -> Result<Self, ReplayError> {
         let group = source.group;
         let base = match &source.base {
@@ -77,14 +77,14 @@ impl Replay {
             firsts.insert(0, first);
         }
         let pruned_before = match source.upto {
-            // Where it ends is known.
+            // The end is known.
             Upto::Index(_) => 0,
             Upto::Time(_) | Upto::Latest => pruned_before(archive, source).await?,
         };
         Ok(Self { archive: archive.clone(), group, upto: source.upto, base, firsts, pruned_before })
     }
 
-    /// The first entry behind the base.
+    /// Returns the first entry after the base.
     pub(crate) fn first(&self) -> u64 {
         self.base.as_ref().map_or(0, |base| base.index.saturating_add(1))
     }
@@ -94,7 +94,7 @@ impl Replay {
         &self.firsts
     }
 
-    /// With the parts that were archived since it was opened.
+    /// Adds the parts that were archived since the replay was opened.
     pub(super) async fn with_later_parts(mut self) -> Result<Self, ArchiveError> {
         let log_from = self.base.as_ref().map_or(0, |base| base.log_from);
         let from = self.firsts.last().map_or(log_from, |first| first.saturating_add(1));
@@ -103,7 +103,7 @@ impl Replay {
         Ok(self)
     }
 
-    /// The index of the last entry in what was listed, or in the base. None where it is known that there were more.
+    /// Returns the last index in the listed parts or the base, or `None` if more entries are known to have existed.
     pub(super) async fn last(&self) -> Result<Option<u64>, ArchiveError> {
         let mut next = self.first();
         if let Some(&first) = self.firsts.last() {
@@ -115,8 +115,8 @@ impl Replay {
         Ok(next.checked_sub(1).filter(|_| is_all))
     }
 
-    /// The entries from `next` on, part by part, up to the end that is wanted. Nothing comes after an error. Who has stopped
-    /// reading, at whichever entry, gets all with this that would have come.
+    /// Streams the entries from `next` to the requested end, part by part. An error ends the stream. A reader that
+    /// stopped at any entry can resume with this and misses nothing.
     pub(crate) fn parts(&self, next: u64) -> BoxStream<'_, Result<LogPart, ReplayError>> {
         let from = self.firsts.iter().copied().rfind(|first| *first <= next).unwrap_or(0);
         let reading = Some(self.reading(from, next));
@@ -134,7 +134,7 @@ impl Replay {
         stream::iter(firsts).map(read).buffered(AHEAD).boxed()
     }
 
-    /// What comes next, and how it goes on where it does.
+    /// Returns the next part, and the state to continue with if more may follow.
     async fn next_part<'a>(
         &'a self,
         mut reading: Reading<'a>,
@@ -146,13 +146,13 @@ impl Replay {
         loop {
             let listed = reading.rest.next().await;
             let breaks_off = match &listed {
-                // All of it came with an earlier one, or with the base.
+                // An earlier part, or the base, has covered all of it.
                 Some((_, Ok(inside))) if inside.next() < next => continue,
                 Some((first, read)) => *first > next || read.as_ref().is_err_and(ArchiveError::is_lost),
                 None => true,
             };
             if breaks_off {
-                // Reads that are begun ahead would keep their turns at a directory meanwhile.
+                // Prefetches would hold their permits for a directory meanwhile.
                 reading.rest = stream::empty().boxed();
                 if listed.as_ref().is_some_and(|(first, _)| *first > next) {
                     match self.with_unlisted(next).await {
@@ -183,7 +183,8 @@ impl Replay {
         }
     }
 
-    /// The part that begins with this entry, where it is there though it was not listed, and those that were listed behind it.
+    /// Returns the part that starts at `first`, if it exists although it was not listed, followed by the later listed
+    /// parts.
     async fn with_unlisted(&self, first: u64) -> Result<Option<BoxStream<'_, Listed>>, ArchiveError> {
         let read = read_to_restore(|| self.archive.unlisted_log_part(self.group, first)).await?;
         let Some(part) = read else { return Ok(None) };
@@ -192,13 +193,13 @@ impl Replay {
         Ok(Some(stream::iter([found]).chain(later).boxed()))
     }
 
-    /// The last part that begins before `from` and has this entry. Parts overlap where a leader that had lost its place wrote
-    /// one late: the last one that begins before an entry need not be the one that goes furthest.
+    /// Returns the last part that starts before `from` and contains `index`. Parts overlap if a deposed leader wrote
+    /// one late, so the last part that starts before an entry need not reach furthest.
     async fn passed_part_with(&self, index: u64, from: u64) -> Result<Option<u64>, ArchiveError> {
         let passed = self.firsts.partition_point(|first| *first < from);
         let mut earlier = self.read(self.firsts.iter().take(passed).rev().copied());
         let (mut before, mut bytes) = (from, 0_usize);
-        // Such a part has all entries in between, and is only so large.
+        // Such a part contains all entries in between, and its size is limited.
         while bytes <= PART_BYTES {
             let Some((first, read)) = earlier.next().await else { break };
             let Some(part) = unless_lost(read)? else { continue };
@@ -213,7 +214,7 @@ impl Replay {
         Ok(None)
     }
 
-    /// What is wanted of a part, and whether more may be; nothing where the end was before it.
+    /// Returns the wanted entries of a part, and whether more may follow. Returns `None` if the log has ended.
     fn wanted_of(&self, next: u64, read: Option<Listed>) -> Option<Result<(LogPart, bool), ReplayError>> {
         let hole = |before| {
             let name = self.archive.name_of_log(self.group, next);
@@ -257,9 +258,9 @@ impl Replay {
     }
 }
 
-/// The entry before which the other cluster may have pruned log that a source needs; the archive had the log up to there. To be
-/// asked after the log was listed: who prunes withdraws the older bases first, and then removes the log before the oldest one that
-/// stays, in any order.
+/// Returns the entry before which the source cluster may have pruned log that `source` needs; the archive once had the
+/// log up to there. Call this after listing the log: a prune first withdraws the older bases, then removes the log
+/// before the oldest remaining one, in any order.
 async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, ArchiveError> {
     let bases = read_to_restore(|| archive.bases(source.group)).await?;
     if source.base.as_ref().is_some_and(|id| bases.contains(id)) {
@@ -267,7 +268,7 @@ async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, A
     }
     let (mut oldest, mut before): (Option<&String>, u64) = (None, 0);
     for id in &bases {
-        // Of several at one index any may be the one that a backup needs.
+        // Of several bases at one index, a backup may need any.
         if oldest.is_some_and(|oldest| Base::index_in(oldest) != Base::index_in(id)) {
             break;
         }
@@ -278,12 +279,12 @@ async fn pruned_before(archive: &Archive, source: &ShardSource) -> Result<u64, A
     Ok(before)
 }
 
-/// The part that begins before a base's log, and has the entry behind that base all the same: the base came into the archive
-/// when the next leader had looked there, and that one had the log still.
+/// Returns the part that starts before the log of `base` but still contains the entry after it. That happens if the
+/// base arrived after the next leader had inspected the archive, and that leader still had the log.
 async fn part_across(archive: &Archive, base: &Base) -> Result<Option<u64>, ArchiveError> {
     let firsts = read_to_restore(|| archive.log_from(base.group, base.gap.map_or(0, |gap| gap.from))).await?;
     let Some(first) = firsts.into_iter().rfind(|first| *first < base.log_from) else { return Ok(None) };
-    // It may be a lost one that the base was made for.
+    // The part may be lost, and be the reason why the base was made.
     let part = unless_lost(read_to_restore(|| archive.log_part(base.group, first)).await)?;
     Ok(part.is_some_and(|part| part.next() > base.index.saturating_add(1)).then_some(first))
 }

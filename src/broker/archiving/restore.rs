@@ -1,4 +1,4 @@
-//! A shard of a new cluster, made of what an archive has.
+//! Restores a shard of a new cluster from an archive.
 
 mod overdue;
 mod progress;
@@ -26,12 +26,12 @@ use crate::{gateway::queue_config, shard::Replica, timeouts::PATIENCE};
 
 pub(crate) use self::overdue::is_only_overdue;
 
-/// How long after a failure it is tried again.
+/// Delay before a retry.
 const AGAIN: Duration = Duration::from_secs(5);
-/// How long a node may be away before others restore what it was to. What it has done by then is done once more.
+/// How long a node may be unreachable before other nodes restore its shards. They repeat the work that it has done.
 const AWAY_FOR: Duration = Duration::from_secs(120);
 
-/// A shard is not restored.
+/// Why a shard was not restored.
 #[derive(Debug, thiserror::Error)]
 enum RestoreError {
     #[error(transparent)]
@@ -57,7 +57,7 @@ enum RestoreError {
 }
 
 impl RestoreError {
-    /// What was in the archive is not there as it was written: trying again does not help.
+    /// Whether archived data is missing or damaged, so that retrying does not help.
     fn is_lost(&self) -> bool {
         match self {
             Self::Replay(ReplayError::Hole { .. })
@@ -71,28 +71,31 @@ impl RestoreError {
 }
 
 impl Backups {
-    /// Makes a shard of what the archive has, and tries until that has happened.
+    /// Restores a shard from the archive, and retries until that succeeds.
     pub(crate) fn restore_shard(self: &Arc<Self>, replica: &Arc<Replica>, source: ShardSource, allow_partial: bool) {
         let this = self.clone();
         let (shard, replica) = (replica.group.id(), replica.clone());
         self.local.spawn(async move {
-            // With members it was done before this node was started again: what the catalogue has of it is what it lacks.
+            // If the shard has members, it was restored before this node restarted, and its problem in the catalogue
+            // lists its omissions.
             let mut done = !replica.group.view().voters.is_empty();
             let mut progress = Progress::default();
-            // Else the catalogue may have a problem from before that start, which this node's copy need not show yet.
+            // Otherwise the catalogue may list a problem from before the restart, which the local copy may not show
+            // yet.
             progress.ended(replica.group.refilled_to(), true);
             loop {
-                // Not again once all is taken and told: a shard that has got its members meanwhile would seem to lack nothing.
+                // Do not repeat once everything is loaded and reported: a shard that has its members by now would seem
+                // to lack nothing.
                 let restored = if done {
                     None
                 } else {
                     Some(this.try_restore(&replica, &source, allow_partial, &mut progress).await)
                 };
-                // Others may make it, as another shard, where this node was away for long. Or it is restored, and this
-                // node had not heard of that yet when it was started again.
+                // If this node was away for long, others may restore the data as a new shard. Or the shard is already
+                // restored, and this node had not learned that before it restarted.
                 let is_over = this.catalogue.read(|it| it.is_lost(shard) || it.source_of(shard).is_none());
                 if this.local.is_stopping() || matches!(is_over, Ok(true)) {
-                    // That it did not get further is no matter of the archive.
+                    // The archive is not the reason why the restore stopped.
                     return;
                 }
                 if let Some(restored) = restored {
@@ -107,14 +110,15 @@ impl Backups {
                     } else if !problem.is_empty() {
                         tracing::warn!(shard, problem, done, "not all of the shard is restored");
                     }
-                    // Also where there is none: one that stayed in the catalogue would be listed as missing.
+                    // Report an empty problem too, because a stale one in the catalogue would be listed as missing
+                    // data.
                     if let Err(error) = this.catalogue.propose(Command::RestoreProblem { shard, problem }).await {
                         tracing::debug!(shard, %error, "what is the matter with restoring the shard was not told");
-                        // Once the shard is led, nobody looks again what it lacks.
+                        // Once the shard has a leader, its omissions are never checked again.
                         done = false;
                     }
                 }
-                // It may have been done before this node was started again.
+                // This may have finished before a restart.
                 let is_led = !replica.group.view().voters.is_empty();
                 if done && (is_led || this.begin_restored(&replica).await) {
                     tracing::info!(shard, entries = replica.group.refilled_to(), "the shard is restored");
@@ -125,7 +129,7 @@ impl Backups {
         });
     }
 
-    /// Lets a shard begin that has all that the archive has; gives whether it does.
+    /// Starts a shard that has loaded all its archived data. Returns whether that succeeded.
     async fn begin_restored(&self, replica: &Replica) -> bool {
         let entries = replica.group.refilled_to();
         let corrections = self.corrections_for(replica);
@@ -154,8 +158,8 @@ impl Backups {
         corrections.collect()
     }
 
-    /// Has others restore what nodes were to that have been away for long, where this node leads the catalogue: no client is let in
-    /// before all is there.
+    /// If this node leads the catalogue, reassigns the restores of nodes that have long been unreachable, because no
+    /// client is admitted until everything is restored.
     pub(crate) async fn restore_without(&self, away_since: &mut BTreeMap<NodeId, Instant>) {
         if !matches!(self.catalogue.read(Catalogue::is_restoring), Ok(true)) || !self.catalogue.leads_a_majority().await
         {
@@ -175,7 +179,7 @@ impl Backups {
         let found =
             self.catalogue.read(|catalogue| (catalogue.has_places_to_give(&away), catalogue.made_only_by(&away)));
         let Ok((gives_places, mut anew)) = found else { return };
-        // One that it made may be led by another already.
+        // A shard that such a node restored may already have another leader.
         anew.retain(|shard| !self.peers.leaders.of(*shard).is_some_and(|leader| self.peers.reaches(leader)));
         if !gives_places && anew.is_empty() {
             return;
@@ -186,7 +190,7 @@ impl Backups {
         }
     }
 
-    /// Takes all that the archive has of a shard; gives what is left out, or is about to go.
+    /// Loads all archived data of a shard. Returns descriptions of what was omitted or is about to expire.
     async fn try_restore(
         &self,
         replica: &Replica,
@@ -222,7 +226,7 @@ impl Backups {
                 replay = Err(error);
             }
             match replay {
-                // An earlier attempt went on without this one, and may have ended before it said so.
+                // An earlier attempt skipped this base, and may have ended before it reported that.
                 Ok(Replay { base: Some(base), .. }) if base.index >= group.refilled_to() => {
                     if allow_partial {
                         leave_out(RestoreError::WithoutBase { shard: base.group, id: base.id })?;
@@ -233,7 +237,7 @@ impl Backups {
                 Err(error) => leave_out(error)?,
             }
             from.base = base_before(archive, &from).await?;
-            // Also where this attempt has taken nothing: one before the last start may have.
+            // Do this even if this attempt loaded nothing, because one before the last restart may have.
             if group.refilled_to() == 0 && !from.base.as_deref().is_some_and(|id| progress.has_begun(id)) {
                 progress.forget_base();
                 group.abandon_base().await?;
@@ -244,14 +248,15 @@ impl Backups {
             leave_out(error)?;
             lacks_rest = true;
         }
-        // Where an earlier attempt went on behind the cut, that one has compared.
+        // If an earlier attempt got past the cut, it has already compared the digests.
         let is_past_cut = cut.is_some_and(|cut| group.refilled_to().saturating_sub(1) > cut);
-        // Where nothing was taken there is no state to compare, and all of the log is listed as left out.
+        // If nothing was loaded, there is no state to compare, and the whole log is listed as omitted.
         if let Some(then) = whole.digest.filter(|_| group.refilled_to() > 0 && !is_past_cut) {
             let (shard, (index, now)) = (group.id(), digest(group, || ()).await?);
             if StateDigest::differ(&then, &now) {
                 leave_out(RestoreError::Different { shard, index, now, then })?;
-                // Nothing is taken behind a state that differs: the next attempt could not tell that any more.
+                // Load nothing on top of a state that differs, or the next attempt could no longer detect the
+                // difference.
                 lacks_rest |= cut.is_some();
             }
         }
@@ -268,7 +273,7 @@ impl Backups {
         Ok(left_out)
     }
 
-    /// Takes what was published behind a backup's cut, without the transactions that go beyond the end of any shard.
+    /// Loads the publishes after a backup's cut, except for transactions that extend beyond the end of any shard.
     async fn restore_tail(
         &self,
         archive: &Archive,
@@ -301,7 +306,7 @@ impl Backups {
         found.unwrap_or_else(|_| Some(QueueAttributes::default()))
     }
 
-    /// Takes the entries of a log that the replica lacks, with what is `kept` of each command.
+    /// Loads the log entries that the replica lacks, filtering each command through `kept`.
     async fn restore_log(
         &self,
         replica: &Replica,
@@ -313,10 +318,11 @@ impl Backups {
         let mut has_waited = false;
         while let Some(part) = parts.next().await {
             let entries = committed(part?, &kept);
-            // One part with entries is taken after each wait, though other shards may have taken the room by then.
+            // Load one non-empty part after each wait, even if other shards have used the space by then.
             let may_wait = !has_waited && !entries.entries.is_empty();
             if may_wait && progress.room.awaited(self.local.store.cleaned_for_room()).is_some() {
-                // It is read again then: reads that are begun ahead would run out of time, and keep their turns at a directory.
+                // Read the part again afterwards: prefetches would time out, and would hold their permits for a
+                // directory.
                 parts = replay.parts(entries.first);
                 drop(entries);
                 progress.room.wait(|| self.local.store.cleaned_for_room()).await;
@@ -330,7 +336,7 @@ impl Backups {
         Ok(())
     }
 
-    /// Takes a base, from the part on that an earlier attempt could not read.
+    /// Loads a base, resuming at the part that an earlier attempt could not read.
     async fn restore_base(
         &self,
         archive: &Archive,
@@ -362,8 +368,8 @@ impl Backups {
         Ok(())
     }
 
-    /// Clears the problem of an earlier attempt once this one is past it, with so many parts of a base. The rest may take hours,
-    /// and whoever watches gives up where a problem stays.
+    /// Clears an earlier attempt's problem once this attempt, with `parts` parts of a base, is past it. The rest may
+    /// take hours, and an observer gives up if a problem persists.
     async fn got_on(&self, replica: &Replica, parts: u32, progress: &mut Progress) {
         if !progress.gets_past_problem(replica.group.refilled_to(), parts) {
             return;

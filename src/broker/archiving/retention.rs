@@ -1,4 +1,4 @@
-//! What stays on the disk because it is not archived yet, and its bound.
+//! Limits the log that is retained on disk because it is not archived yet.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -8,12 +8,12 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::{Archiver, Backups};
 use crate::{metadata::CatalogueMachine, shard::ShardState};
 
-/// How often it is looked at whether too much may wait.
+/// How often to check whether the backlog may exceed the limit.
 const OFTEN: Duration = Duration::from_millis(250);
-/// How often all that waits is counted in any case.
+/// How often the backlog is measured regardless.
 const SOMETIMES: Duration = Duration::from_secs(5);
-/// How long publishers wait for the room of what is not archived, while none of that gets there. An archive that is only behind, or
-/// away for a moment, gets no gap by a full disk.
+/// How long unarchived entries may block publishers for lack of space while archiving makes no progress. A full disk
+/// thus causes no gap in an archive that is merely lagging or briefly unreachable.
 const LONGEST_STANDSTILL: Duration = Duration::from_secs(60);
 
 /// A group that this node has a replica of.
@@ -89,30 +89,31 @@ impl Held {
     }
 }
 
-/// What waited when it was counted last.
+/// The last measurement of the backlog.
 struct Counted {
     at: Instant,
-    /// What stayed, in bytes.
+    /// Bytes that were retained.
     held: u64,
-    /// Bytes that all logs had taken by then.
+    /// Bytes appended to all logs by then.
     appended: u64,
 }
 
 impl Counted {
-    /// What waits is no more than that, where the logs have taken so much.
+    /// Returns an upper bound of the backlog, given the total bytes `appended` by now.
     fn most(&self, appended: u64) -> u64 {
         self.held + appended.saturating_sub(self.appended)
     }
 }
 
-/// Since when a disk is full for what is not archived, and how far archiving has been all that time. It goes by the entries from
-/// which groups are held, as only a leader hears what the archive answers, and one that hangs answers nothing; and by the progress
-/// of bases, as a log waits for the one that ends its gap, and would have the next gap behind it.
+/// Since when unarchived entries have filled the disk, and where archiving has stood all that time. It tracks each
+/// group's first retained entry, because only a leader sees the archive's replies, and a hung archive sends none. It
+/// also tracks the progress of bases, because a log waits for the base that closes its gap, and would get the next gap
+/// right after it.
 #[derive(Default)]
 struct Standstill(Option<(Instant, Vec<u64>)>);
 
 impl Standstill {
-    /// Notes how it is now; gives whether it has been so for too long.
+    /// Records the current progress. Returns whether it has stalled for too long.
     fn is_too_long(&mut self, groups: &[Held], progress: u64, store: &Store, now: Instant) -> bool {
         if !store.is_short_for_what_is_held() {
             self.0 = None;
@@ -136,8 +137,8 @@ impl Backups {
         self.held().into_iter().find(|held| held.id() == id)
     }
 
-    /// Bounds what waits to be archived, until this node stops. It waits for nothing that the archive is to answer: one that
-    /// hangs would fill the disk.
+    /// Limits the unarchived backlog until this node stops. It never waits for the archive, or a hung archive would
+    /// fill the disk.
     pub(crate) async fn bound_what_waits(self: Arc<Self>, archiver: Arc<Archiver>) {
         let mut looks = interval(OFTEN);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -147,7 +148,7 @@ impl Backups {
             looks.tick().await;
             let groups = self.held();
             let appended = groups.iter().map(Held::appended_bytes).sum();
-            // Counting goes through the logs: it is done where that may be too much.
+            // Measuring scans the logs, so it is done when the limit may be exceeded.
             let is_fine = |it: &Counted| it.at.elapsed() < SOMETIMES && archiver.may_hold(it.most(appended));
             if counted.as_ref().is_some_and(is_fine) {
                 continue;
@@ -159,8 +160,8 @@ impl Backups {
     }
 }
 
-/// The disk is more important than the archive: where too much waits for it, what there is is let go of, the most first.
-/// So it is while that keeps a store short of space which is `stuck`. Returns what waits then, in bytes.
+/// The disk matters more than the archive. So this drops unarchived entries, largest shard first, while they exceed the
+/// limit or keep the `stuck` store short of space. Returns the remaining backlog in bytes.
 async fn bound(groups: &[Held], archiver: &Archiver, stuck: Option<&Store>) -> u64 {
     let mut bytes = BTreeMap::new();
     for group in groups {

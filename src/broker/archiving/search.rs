@@ -1,4 +1,4 @@
-//! The search in an archive for what a new cluster begins with.
+//! Searches an archive for the data from which a new cluster is restored.
 
 use std::{
     sync::{Arc, PoisonError},
@@ -10,22 +10,22 @@ use tokio::time::Instant;
 use super::{ArchiveOpener, Backups, Found, SourceError, find_in};
 use crate::lifecycle::{FormError, RestoreOrder};
 
-/// How long after it ended in vain it begins anew: the archive may have been mended.
+/// Delay before a failed search is retried. The archive may have been repaired.
 const AGAIN: Duration = Duration::from_secs(5);
-/// How long what was found is used: the other cluster may archive more, and prune, while this one waits for its brokers. From the
-/// end of the search, which may take longer than this; and well above the time after which the operator asks again.
+/// How long a result stays valid: the source cluster may archive more, and prune, while this one waits for its brokers.
+/// It counts from the end of the search, which may itself take longer, and is well above the operator's retry interval.
 const GOOD_FOR: Duration = Duration::from_secs(120);
 
 /// A search.
 pub(crate) struct Search {
     order: RestoreOrder,
     is_running: bool,
-    /// How the last one ended, and when; or when a part of what it found was last written.
+    /// The last result, and when the search ended or a part of the result was last written.
     ended: Option<(Instant, Result<Found, Arc<SourceError>>)>,
 }
 
 impl Search {
-    /// The one for this order, where there is one.
+    /// Returns the search for `order`, reusing the existing one if it matches.
     fn of<'a>(search: &'a mut Option<Self>, order: &RestoreOrder) -> &'a mut Self {
         if search.as_ref().is_some_and(|known| known.order != *order) {
             *search = None;
@@ -35,8 +35,8 @@ impl Search {
 }
 
 impl Backups {
-    /// What the cluster is to begin with. Who asks is not kept waiting for the archive, and asks again. Why there is nothing
-    /// stays the answer until there is something, or another reason.
+    /// Returns the data to restore from. It does not wait for the archive, so the caller must poll. An error is
+    /// repeated until a search succeeds or fails differently.
     pub(crate) fn find_source(self: &Arc<Self>, order: &RestoreOrder) -> Result<Found, FormError> {
         let archive = self.local.settings.restore_from.clone().ok_or(FormError::NoSource)?;
         let mut search = self.search.lock().unwrap_or_else(PoisonError::into_inner);
@@ -58,8 +58,8 @@ impl Backups {
         }
     }
 
-    /// A part of the catalogue that was found is written, so that is good for longer. Another search may find another one, which
-    /// would begin with its first part: a large one might never be written to its end.
+    /// Extends the result's validity after a part of its catalogue was written. A new search may find a different
+    /// catalogue and restart at its first part, so a large one might never be finished.
     pub(crate) fn keep_source(&self) {
         let mut search = self.search.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Search { ended: Some((at, Ok(_))), .. }) = search.as_mut() {
@@ -67,8 +67,8 @@ impl Backups {
         }
     }
 
-    /// Lets go of what was found, which has a whole catalogue, once the cluster is formed: by whichever node, and whether or not
-    /// anybody asks again.
+    /// Frees the result, which holds a whole catalogue, once any node has formed the cluster, whether or not the caller
+    /// asks again.
     pub(crate) fn forget_source_if_formed(&self) {
         if matches!(self.catalogue.read(|catalogue| catalogue.is_formed()), Ok(true)) {
             *self.search.lock().unwrap_or_else(PoisonError::into_inner) = None;

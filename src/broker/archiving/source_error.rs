@@ -1,8 +1,8 @@
-//! Why what is in an archive makes no cluster.
+//! Reasons why a cluster cannot be restored from an archive.
 
 use ferrymq_archive::{ArchiveError, Trouble};
 
-/// What is in an archive makes no cluster.
+/// Why a cluster cannot be restored from an archive.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     /// The archive cannot be opened.
@@ -17,17 +17,17 @@ pub enum SourceError {
     /// There is no archive of that cluster.
     #[error("there is no archive of a cluster in {0}")]
     Nothing(String),
-    /// The archive begins later, or with something that is gone.
+    /// The archive starts after the target, or its start is gone.
     #[error(
         "the archive of shard {group} has no base that serves for this: {reason}; restore to a later time, or from a backup"
     )]
     NoBase {
         /// The shard; 0 is the catalogue.
         group: u32,
-        /// Why none does.
+        /// Why no base is usable.
         reason: String,
     },
-    /// What says what a base is cannot be read, and neither another base nor the log does in its place.
+    /// A base's record cannot be read, and neither another base nor the log can replace it.
     #[error(
         "object {name} is damaged or missing, and shard {group} has no other base that serves for this; put it back, restore \
          from a backup that has another one, or do without what is missing (allowPartial)"
@@ -37,10 +37,10 @@ pub enum SourceError {
         group: u32,
         /// The object.
         name: String,
-        /// The last base that would serve with the log that was written while it was made.
+        /// The last base that would be usable if it had the log that was written during its creation.
         instead: Option<String>,
     },
-    /// No base has the log that was written while it was made, and the log before them is not there.
+    /// Every base lacks the log that was written during its creation, and the log before the bases is missing.
     #[error(
         "the archive of shard {group} lacks what was written while its base {base} was made; restore from an earlier archive \
          by its folder, or do without what is missing (allowPartial)"
@@ -51,7 +51,7 @@ pub enum SourceError {
         /// The last base.
         base: String,
     },
-    /// The archive was only begun when it ended.
+    /// Archiving had only just started when the archive ended.
     #[error(
         "nothing of shard {group} is in the archive in {folder}, which ended before all was there that the cluster had; \
          restore from an earlier archive by its folder, or do without what is missing (allowPartial)"
@@ -62,7 +62,7 @@ pub enum SourceError {
         /// The folder of the archive.
         folder: String,
     },
-    /// A shard has no base yet, and may have got more than the one had whose place it took.
+    /// A shard has no base yet, and may have more data than the shard that it replaced.
     #[error(
         "the archive has no base of shard {group} that serves for this, only shard {lost}, which had its queues until it was \
          given up; restore to another time, or take what that one had, and do without what came since (allowPartial)"
@@ -73,7 +73,7 @@ pub enum SourceError {
         /// The one that was given up.
         lost: u32,
     },
-    /// Some of the log is not in the archive, and was confirmed around that time.
+    /// The archive lacks entries that were confirmed around the target time.
     #[error(
         "the archive of shard {group} has a gap at that time; restore to an earlier or a later time, or from a backup"
     )]
@@ -81,7 +81,7 @@ pub enum SourceError {
         /// The shard; 0 is the catalogue.
         group: u32,
     },
-    /// The archive ends before that time, in a gap whose base is not there.
+    /// The archive ends before the target time, in a gap that no base closes.
     #[error(
         "the archive of shard {group} has a gap at that time, and nothing behind it; restore to an earlier time, or from a \
          backup, or do without what came behind entry {last} (allowPartial)"
@@ -89,12 +89,12 @@ pub enum SourceError {
     OpenGap {
         /// The shard; 0 is the catalogue.
         group: u32,
-        /// The base that what is before the gap begins with.
+        /// The base from which the data before the gap is restored.
         base: Option<String>,
-        /// The last entry that is there.
+        /// The last archived entry.
         last: u64,
     },
-    /// The archive of a shard ends before a backup does that was completed before what is wanted.
+    /// A shard's archive ends earlier than a backup that was completed before the target.
     #[error(
         "the archive of shard {group} ends with entry {last}, though it had entry {cut} when backup {backup} was made, as in \
          a copy that is not complete; let the rest be copied, restore from an earlier backup, or do without what is missing \
@@ -107,13 +107,13 @@ pub enum SourceError {
         last: u64,
         /// The name of the backup.
         backup: String,
-        /// The last entry that this has.
+        /// The backup's last entry.
         cut: u64,
     },
-    /// It has nothing of that time: the cluster was not there yet, or not archived.
+    /// The archive has nothing from the target time: the cluster did not exist yet, or was not archived.
     #[error("the archive in {0} begins later than that; restore to a later time, or from a backup")]
     Later(String),
-    /// Two folders are of one cluster, and the later one does not go on with all that the earlier one has.
+    /// Two folders belong to one cluster, and the later one does not continue everything in the earlier one.
     #[error(
         "the archive in {later} may lack what the earlier one in {earlier} has of the same cluster, as after its volumes were \
          brought back or recovered; name the folder that is to be restored, as spec.restoreFrom.cluster of a new MessageQueue \
@@ -157,12 +157,12 @@ pub enum SourceError {
 }
 
 impl SourceError {
-    /// What is wanted may be in another folder.
+    /// Whether the restore target may be in another folder.
     pub(super) fn is_elsewhere(&self) -> bool {
         match self {
             Self::Nothing(_) | Self::Later(_) => true,
             Self::Backup(ArchiveError::Destination(error)) => error.trouble == Trouble::NotFound,
-            // What is missing or damaged is no reason to take what another cluster had.
+            // Missing or damaged data is no reason to restore another cluster's data.
             _ => false,
         }
     }

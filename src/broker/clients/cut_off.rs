@@ -9,20 +9,20 @@ use tokio::time::interval;
 use super::Sessions;
 use crate::link::{Call, Reply, decode, encode};
 
-/// How often a node that nobody asks anything catches up.
+/// How often an idle node catches up.
 const OFTEN: Duration = Duration::from_secs(1);
-/// So many times a node that does not know its users fails to catch up, and hears that another one has, before it lets its
-/// clients go. Where a majority comes back, one node is the first to find it.
+/// How many times a node with stale user data must fail to catch up, while a peer reports success, before it
+/// disconnects its clients. When a quorum returns, some node always notices before the others.
 const LEFT_OUT_AFTER: u32 = 4;
-/// How long the others may take to say that. This node does not try to catch up meanwhile.
+/// The timeout for the peers' reports. This node does not try to catch up meanwhile.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// What those clients are told.
+/// The close reason sent to those clients.
 const LEFT_OUT: &str =
     "this broker is out of step with its cluster, and does not know which users there are; connect to another broker";
 
 impl Sessions {
-    /// Catches up again and again, so that it shows where this node is cut off. Where the cluster goes on without it for long, it
-    /// lets its clients go: their users may have been deleted, and the leaders of shards would serve them for ever.
+    /// Catches up periodically, to detect when this node is cut off. If the cluster continues without it for long, the
+    /// node disconnects its clients: their users may have been deleted, and shard leaders would serve them forever.
     pub(crate) async fn stay_current(&self) {
         let mut often = interval(OFTEN);
         let mut left_out = 0;
@@ -35,7 +35,7 @@ impl Sessions {
                 left_out = 0;
             } else if left_out < LEFT_OUT_AFTER && self.is_another_current().await {
                 left_out += 1;
-                // Once is enough: nobody is let in until it has caught up.
+                // Once is enough: no client can log in until this node has caught up.
                 if left_out == LEFT_OUT_AFTER && self.has_doubtful_sessions() {
                     tracing::warn!(
                         "the cluster goes on without this broker, which closes the connections of its clients"
@@ -46,12 +46,12 @@ impl Sessions {
         }
     }
 
-    /// Whether this node has sessions, and does not know any more whether their users are still there.
+    /// Whether this node has sessions, and no longer knows whether their users exist.
     fn has_doubtful_sessions(&self) -> bool {
         self.catalogue.replica.get().is_some_and(|open| !open.currency.knows_users()) && !self.all().is_empty()
     }
 
-    /// Whether another node says that it is in step with a majority. Where there is none, no user can be deleted, and clients
+    /// Whether a peer reports being in sync with a majority. Without a majority no user can be deleted, and clients
     /// have nowhere else to go.
     async fn is_another_current(&self) -> bool {
         let asked = self.peers.links.peers().into_iter().map(|(_, peer)| async move {

@@ -20,23 +20,23 @@ use crate::{
 
 /// How long a node may take to say whether it has a session.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// Queues that are deleted at a time, of those whose owners have left: shared among their shards, and rounded up for each.
+/// How many orphaned queues are deleted concurrently. The limit is divided among their shards, rounding up.
 const AT_A_TIME: usize = 32;
 
-/// Whether a queue is in the way of another one of its name.
+/// Whether an existing queue blocks a new one with the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// There is none, or none any more.
+    /// No such queue exists, or it was just deleted.
     Free,
-    /// There is one, and it stays.
+    /// The queue exists, and stays.
     Taken,
-    /// There is an exclusive one whose owner's node does not answer: it goes if that node is given up.
+    /// An exclusive queue exists whose owner's node does not answer. It is deleted if that node is declared lost.
     InDoubt,
 }
 
 impl Sessions {
-    /// Clears the way for a queue of this name: deletes the one that is there where its owner has left, and lets the
-    /// catalogue forget one that is gone.
+    /// Frees `name` for a new queue: deletes the existing queue if its owner has left, and removes an already deleted
+    /// queue from the catalogue.
     pub(crate) async fn make_way(&self, virtual_host: &str, name: &str) -> Result<Way, Refusal> {
         let found = self.catalogue.read(|catalogue| {
             let record = catalogue.queue(virtual_host, name)?;
@@ -52,14 +52,14 @@ impl Sessions {
             Some(false) => Way::Taken,
             None => Way::InDoubt,
         };
-        // Counted by the leader, who knows.
+        // Ask the shard's leader for counts: it knows whether the queue still exists.
         match self.shards.count_queue(&place).await {
             Err(Refusal::NotFound { .. }) => self.shards.forget_queue(&place).await.map(|()| Way::Free),
             counted => counted.map(|_| while_there),
         }
     }
 
-    /// Whether a session is over; `None` where its node does not answer, and is not given up.
+    /// Whether a session has ended. Returns `None` if its node does not answer but is still a member.
     async fn has_left_session(&self, owner: Owner) -> Option<bool> {
         let Owner { node, run, session } = owner;
         if node == self.local.id() {
@@ -74,13 +74,15 @@ impl Sessions {
         }
     }
 
-    /// Exclusive queues whose owners have left: of this node's own sessions, and of the nodes in `lost`. Who leads the catalogue
-    /// also takes those of nodes that are none any more: such a node can declare one until it is stopped.
+    /// Returns the exclusive queues whose owners have left: those of this node's closed sessions, and those of the
+    /// nodes in `lost`. The catalogue's leader also includes those of former members, which can declare queues until
+    /// they are stopped.
     pub(crate) fn left_queues(&self, lost: &BTreeSet<NodeId>) -> Vec<QueueLocation> {
         let own = self.local.id();
         let leads = self.catalogue.replica.get().is_some_and(|open| open.group.leadership().borrow().leading);
         let owned = self.catalogue.read(|catalogue| {
-            // In the same look as the queues: a node comes in before it declares, so a copy that is behind lacks the queue too.
+            // Check in the same read as the queues: a node joins before it declares, so a lagging replica that lacks
+            // the node lacks its queue too.
             let is_given_up = |owner: Owner| lost.contains(&owner.node) || (leads && is_over(catalogue, owner));
             let owned = catalogue.exclusive_queues().filter(|(owner, _)| owner.node == own || is_given_up(*owner));
             owned
@@ -92,8 +94,8 @@ impl Sessions {
         left.map(|(.., place)| place).collect()
     }
 
-    /// Deletes queues whose owners have left, each shard by itself: one without a leader holds up no other. Those that cannot be
-    /// deleted now are found again by upkeep.
+    /// Deletes queues whose owners have left. Shards are handled independently, so a leaderless one delays no other.
+    /// Upkeep retries the queues that cannot be deleted now.
     pub(crate) async fn delete_left(&self, left: Vec<QueueLocation>) {
         let mut by_shard: BTreeMap<u32, Vec<QueueLocation>> = BTreeMap::new();
         for place in left {
@@ -107,7 +109,8 @@ impl Sessions {
         join_all(shards).await;
     }
 
-    /// The same in one shard, until one is refused: each of the others would wait as long, and the next round for all of them.
+    /// Deletes such queues in one shard, and stops at the first refusal. Each remaining deletion would wait just as
+    /// long, and the next round would wait for all of them.
     async fn delete_left_in(&self, shard: u32, left: Vec<QueueLocation>, at_a_time: usize) {
         let delete =
             |place: QueueLocation| async move { self.shards.delete_queue(&place, Only::default()).await.map(|_| ()) };
@@ -117,8 +120,8 @@ impl Sessions {
         }
     }
 
-    /// Finds what is left of sessions that are over, and deletes it, one round at a time. A round ends when a lost node answers
-    /// again: shards without a leader hold it up until patience ends, and that node's clients may still use their queues.
+    /// Finds and deletes the queues of ended sessions, one round at a time. A round is aborted when a lost node answers
+    /// again: leaderless shards can stall it until the timeout, and that node's clients may still use their queues.
     pub(crate) fn find_left(self: &Arc<Self>, lost: &BTreeSet<NodeId>) {
         let left = self.left_queues(lost);
         if left.is_empty() {
@@ -135,10 +138,10 @@ impl Sessions {
         });
     }
 
-    /// Nodes whose sessions are over: those that are given up, and those that have been silent since the last time.
-    /// Only who leads the catalogue judges that, and only while a majority follows it: who is cut off from all others would
-    /// take each of them for lost, and delete their queues as soon as it reaches them again. One that is `reached` by another
-    /// node is not silent: it deletes the queues of its sessions itself.
+    /// Returns the nodes whose sessions count as ended: those that are given up, and those that have been silent since
+    /// the previous call. Only the catalogue's leader decides this, and only while it has a quorum: an isolated node
+    /// would consider all others lost, and delete their queues on reconnecting. A node that another node has `reached`
+    /// is not silent, and deletes its sessions' queues itself.
     pub(crate) async fn lost_nodes(
         &self,
         away_before: &mut BTreeSet<NodeId>,
@@ -157,7 +160,7 @@ impl Sessions {
     }
 }
 
-/// Whether the catalogue knows that a session is over: its node is none any more.
+/// Whether the catalogue shows that a session has ended, because its node is no longer a member.
 fn is_over(catalogue: &Catalogue, owner: Owner) -> bool {
     catalogue.records.nodes.get(&owner.node).is_none_or(|node| node.replaced)
 }

@@ -1,4 +1,4 @@
-//! Messages that consumers get later, as there was no memory for them when they came: they are read again.
+//! Deferred deliveries: messages that found no free memory on arrival are read again and delivered later.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,12 +8,12 @@ use ferrymq_queue::QueueId;
 use super::Sessions;
 use crate::gateway::Late;
 
-/// How often a message is looked for at most, and how long after no replica had it.
+/// The maximum number of attempts to read a message, and the pause after no replica had it.
 const LOOKS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(200);
 
 impl Sessions {
-    /// Brings consumers what was put off, until the node stops.
+    /// Delivers deferred messages to their consumers until the node stops.
     pub(crate) async fn bring_put_off(self: Arc<Self>) {
         let mut all = self.shards.all_put_off.take.lock().await;
         while let Some((shard, queue, late)) = all.recv().await {
@@ -22,8 +22,8 @@ impl Sessions {
         }
     }
 
-    /// Brings a consumer a message, once there is memory for it. Where it cannot be read now, or the consumer is gone, it goes
-    /// back to its queue.
+    /// Delivers a deferred message once there is memory for it. Requeues it if it cannot be read now, or the consumer
+    /// is gone.
     async fn bring(&self, shard: u32, queue: QueueId, late: Late) {
         let Late { consumer, holding, bytes, mut memory, gone } = late;
         let read = async {
@@ -35,7 +35,7 @@ impl Sessions {
             _ = gone => None,
             message = read => message,
         };
-        // In turn, as whatever is given back.
+        // Under the `telling` lock, like every requeue.
         let refused = self.shards.telling.of_one(|| {
             let refused = self.shards.consumers().deliver_late(consumer, (queue, holding), message, memory);
             if let Err(back) = &refused
@@ -46,12 +46,12 @@ impl Sessions {
             refused.is_err()
         });
         if refused {
-            // It is on its way no more: there may be others.
+            // The delivery is no longer in flight, so return its credit.
             self.shards.grant(consumer, 1);
         }
     }
 
-    /// A message of a queue, from whichever replica; nothing where it is not found.
+    /// Reads a queue's message from any replica. Returns `None` if it is not found.
     async fn read_message(&self, shard: u32, queue: QueueId, message: u64) -> Option<Bytes> {
         for _ in 0..LOOKS {
             if let Ok(Some(batch)) = self.read_log(shard, queue, message).await

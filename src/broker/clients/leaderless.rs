@@ -1,4 +1,4 @@
-//! What clients are answered while a queue has no leader: docs/decisions/0060-what-needs-no-leader.md.
+//! How clients are answered while a queue has no leader: docs/decisions/0060-what-needs-no-leader.md.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,16 +13,17 @@ use crate::{
     timeouts::LONGEST_ANSWER,
 };
 
-/// When a client has waited for so long, it is looked whether its queue has a leader.
+/// After a client has waited this long, the node checks whether its queue has a leader.
 const LOOK_AFTER: Duration = Duration::from_secs(2);
-/// A queue that nobody counts within this time has none. Both together are well below the 10 s for which EasyNetQ waits.
+/// A queue is considered leaderless if a count request gets no answer within this time. Both durations together are
+/// well below EasyNetQ's 10 s timeout.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
-/// How often a consumer asks to be attached whose client has its answer. Thousands may do so for hours.
+/// The retry interval for attaching a consumer whose client was already answered. Thousands may retry for hours.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Sessions {
-    /// Waits for what was asked of a queue's leader. Unless the client `needs_leader`, that is given up where the queue is there
-    /// and has none: this gives nothing then.
+    /// Awaits `asked`, a request to the queue's leader. Unless the client `needs_leader`, gives up and returns `None`
+    /// if the queue exists but has no leader.
     pub(crate) async fn unless_leaderless<T>(
         &self,
         queue: &QueueLocation,
@@ -40,60 +41,61 @@ impl Sessions {
         }
     }
 
-    /// Waits until no leader answers for a queue that the cluster has.
+    /// Waits until `queue` is found to exist with no leader answering for it.
     async fn until_leaderless(&self, queue: &QueueLocation) {
         loop {
             sleep(LOOK_AFTER).await;
-            // One that is only slow to write answers this, and is waited for.
+            // A leader that is only slow to write still answers this, so the wait continues.
             let is_silent = timeout(COUNTED_WITHIN, self.shards.count_queue(queue)).await.is_err();
-            // No shard says whether it is there still, and this node may not have heard of its deletion.
+            // No shard confirms that the queue still exists, and this node may have missed its deletion.
             if is_silent && self.catalogue.catch_up().await.is_ok() && self.still_has(queue) {
                 return;
             }
         }
     }
 
-    /// Whether a queue is where it was, by all that this node knows.
+    /// Whether `queue` still exists at the same location, as far as this node knows.
     fn still_has(&self, queue: &QueueLocation) -> bool {
         let found = self.catalogue.read(|catalogue| QueueLocation::find(catalogue, queue.id));
         found.ok().flatten().as_ref() == Some(queue) && !self.replicas.is_gone(queue.shard, queue.id)
     }
 
-    /// Has a consumer attached once its queue has a leader, or ended where that one refuses it.
+    /// Attaches a consumer in the background once its queue has a leader, or cancels it if the leader refuses.
     pub(crate) fn attach_later(self: &Arc<Self>, queue: &QueueLocation, consumer: u64) {
         let (this, shard, queue) = (self.clone(), queue.shard, queue.id.get());
         self.local.spawn(async move { this.attach_once_led(shard, queue, consumer).await });
     }
 
-    /// It asks by itself, as any new one. Were it told of with those that are attached, it could come before an exclusive one, and
-    /// that would be ended.
+    /// Sends a separate attach, as for any new consumer. If it were reported with the attached consumers, it could
+    /// precede an exclusive consumer, which would then be cancelled.
     async fn attach_once_led(&self, shard: u32, queue: u64, consumer: u64) {
         let wanted = || self.shards.consumers().wanted(consumer);
-        // What its session gave back comes first.
+        // The session's earlier requeues must be applied first.
         let before = self.shards.outbox(shard).behind_all();
         if let Some(mut taken_effect) = before {
             while timeout(ASK_AGAIN, &mut taken_effect).await.is_err() && wanted().is_some() {}
         }
         while let Some(attachment) = wanted() {
-            // In turn: who is asked from here on has heard it.
+            // Read under the `telling` lock, so that any leader called from here on has received that report.
             let told = self.shards.telling.of_one(|| self.shards.consumers().told(shard));
             let call = encode(&Call::Attach { shard, attachment: attachment.clone() });
-            // The answer comes behind its first deliveries, and each time that it asks, it is sent a window more. In a box: that
-            // has room to answer any call, which thousands would keep while they wait.
+            // The answer queues behind the first deliveries, and each retry makes the leader send another window.
+            // Boxed, because the future is large enough to answer any call, and thousands of waiting consumers would
+            // each keep that space.
             let answer = Box::pin(self.peers.ask_leader_once(shard, &call, LONGEST_ANSWER)).await;
             match answer {
                 Some(Reply::Attached(true)) => {
-                    // What its client has changed meanwhile may have come there first, and counted for nothing.
+                    // A change that the client made meanwhile may have reached the leader first, and been ignored.
                     if wanted() == Some(attachment) && self.shards.consumers().is_attached(consumer, told) {
                         return;
                     }
                 }
-                // Its queue is gone, or is another one's alone.
+                // The queue is gone, or another consumer has exclusive use of it.
                 Some(_) => self.shards.on_gone(consumer),
                 None => sleep(ASK_AGAIN).await,
             }
         }
-        // That it has ended may have come to the leader before it was attached there.
+        // The consumer's detach may have reached the leader before it was attached there.
         self.shards.notify_leader(shard, Notice::Detach { shard, queue, consumer });
     }
 }

@@ -1,5 +1,5 @@
-//! Mirrors of this node that their leaders have left behind. One that is sent nothing cannot tell that from a log to which
-//! nothing comes, so the leaders are asked: once for all readers and all shards, and only while a reader finds nothing.
+//! Detects local replicas that their leaders have left behind. A replica that receives nothing cannot tell that from an
+//! idle log, so this node asks the leaders: once for all readers and shards, and only while a reader finds nothing.
 
 use std::{
     collections::BTreeMap,
@@ -13,10 +13,10 @@ use tokio::{sync::Notify, time::sleep};
 use super::Sessions;
 use crate::lifecycle::Led;
 
-/// The least time from one question to the next.
+/// The minimum interval between two queries.
 const ASKED_EVERY: Duration = Duration::from_secs(5);
 
-/// What the leaders said when they were asked last.
+/// The result of the last query to the leaders.
 #[derive(Default)]
 pub(crate) struct LeftBehind {
     /// Shards in which a majority is in sync and this node is not, with their leaders.
@@ -25,14 +25,14 @@ pub(crate) struct LeftBehind {
 }
 
 impl LeftBehind {
-    /// The leader of a shard, where that goes on without this node. One that cannot connect to this node has not told it that
-    /// it leads.
+    /// Returns the leader of `shard`, if the shard is continuing without this node. A leader that cannot connect to
+    /// this node has not announced its leadership here.
     pub(crate) fn by(&self, shard: u32) -> Option<NodeId> {
         self.shards().get(&shard).copied()
     }
 
-    /// A reader has found nothing at a mirror of this node. It does not wait for the answers: the mirror may get something
-    /// while a node is silent.
+    /// Triggers a query, because a reader found nothing in a local replica. The reader does not wait for the answers:
+    /// the replica may receive entries while some node is unresponsive.
     pub(crate) fn doubt(&self) {
         self.doubted.notify_one();
     }

@@ -1,8 +1,9 @@
 //! The connection limits of users and virtual hosts, and the channel limits of users.
 //!
-//! Each node counts its own clients, and asks the other nodes only where a limit exists. A new connection is counted before the
-//! others are asked, so two nodes never both give away the last place. Channels open without a round trip: the counts of the other
-//! nodes are refreshed in the background. A node that does not answer counts as empty, so that its clients can fail over.
+//! Each node counts its own clients, and asks the other nodes only if a limit exists. A new connection is counted
+//! before the others are asked, so two nodes never both grant the last slot. Channels open without a round trip: the
+//! counts of the other nodes are refreshed in the background. A node that does not answer counts as empty, so that its
+//! clients can fail over.
 
 use std::{
     collections::BTreeMap,
@@ -159,7 +160,7 @@ impl Sessions {
     async fn count_everywhere(&self, accounts: &[Account]) -> Vec<u32> {
         let call = encode(&Call::Usage { accounts: accounts.to_vec() });
         let peers: BTreeMap<_, _> = self.peers.links.peers().into_iter().collect();
-        // Not behind messages: a busy node would count as empty.
+        // These calls must not queue behind messages, or a busy node would count as empty.
         let calls: Vec<_> = peers.values().map(|peer| peer.call_urgently(call.clone(), ANSWERS_WITHIN)).collect();
         let mut elsewhere = vec![Usage::default(); accounts.len()];
         for answer in join_all(calls).await.into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! A session's consumers of logs. Each is a task that reads from its own position on; nothing of it is known elsewhere.
+//! A session's log consumers. Each is a task that reads from its own position, and has no state elsewhere.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -19,10 +19,10 @@ use crate::{
     shard::LogBatch,
 };
 
-/// A log that could not be read is tried again after so long.
+/// The pause before a failed log read is retried.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Deliveries that are sent at a time without memory for more than their messages: as many as the least window of a queue's
-/// consumer has.
+/// How many deliveries are sent at once without reserving memory beyond their messages. Equals the smallest window of a
+/// queue consumer.
 const FEW: usize = 32;
 
 /// The consumers of logs of one session. They end when it is dropped.
@@ -32,7 +32,7 @@ pub(crate) struct LogConsumers {
 }
 
 struct LogConsumer {
-    /// The most that it was ever to have unsettled.
+    /// The highest prefetch limit that the consumer has had.
     prefetch: u16,
     flow: Arc<Flow>,
     task: AbortHandle,
@@ -54,14 +54,14 @@ impl Drop for LogConsumer {
     }
 }
 
-/// What a consumer may be sent.
+/// A consumer's flow control state.
 #[derive(Debug)]
 struct Flow {
-    /// As many more may be unsettled.
+    /// One permit for each further delivery that may be unsettled.
     credit: Semaphore,
-    /// So many were passed on to the client.
+    /// One permit for each delivery that was passed on to the client.
     taken: Semaphore,
-    /// The memory of what was sent last, and how much of that was not passed on yet.
+    /// The last batch sent: how many of its deliveries are not passed on yet, and its memory.
     sent: Mutex<Option<(u32, Share)>>,
 }
 
@@ -70,7 +70,7 @@ impl Flow {
         self.sent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// So many deliveries were passed on.
+    /// Records that `deliveries` messages were passed on to the client.
     fn passed_on(&self, deliveries: u32) {
         self.taken.add_permits(deliveries as usize);
         let mut sent = self.sent();
@@ -82,7 +82,7 @@ impl Flow {
     }
 }
 
-/// A consumer to be.
+/// The parameters of a new log consumer.
 pub(crate) struct NewLogConsumer {
     pub(crate) consumer: ConsumerId,
     pub(crate) shard: u32,
@@ -93,7 +93,7 @@ pub(crate) struct NewLogConsumer {
     pub(crate) prefetch: NonZeroU16,
     pub(crate) channel: u16,
     pub(crate) events: EventSender,
-    /// What there is for what it reads.
+    /// The memory budget for the messages that it reads.
     pub(crate) memory: Memory,
 }
 
@@ -102,7 +102,7 @@ impl LogConsumers {
         self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes a consumer, which reads from now on.
+    /// Creates a consumer, which starts reading immediately.
     pub(crate) fn add(&self, node: &Arc<Sessions>, new: NewLogConsumer) {
         let credit = Semaphore::new(new.prefetch.get().into());
         let flow = Arc::new(Flow { credit, taken: Semaphore::new(0), sent: Mutex::default() });
@@ -117,7 +117,7 @@ impl LogConsumers {
             under_way: 0,
             may_send: false,
         };
-        // Held so that a task that ends at once finds itself here.
+        // Held so that a task that finishes immediately still finds its entry to remove.
         let mut consumers = self.consumers();
         let registered = Arc::downgrade(&self.consumers);
         let task = node.local.spawn(async move {
@@ -130,13 +130,13 @@ impl LogConsumers {
         consumers.insert(consumer, LogConsumer { prefetch, flow, task, node: Arc::downgrade(node) });
     }
 
-    /// Ends a consumer; gives whether it was one of these.
+    /// Cancels `consumer`. Returns whether it was one of these log consumers.
     pub(crate) fn remove(&self, consumer: ConsumerId) -> bool {
         self.consumers().remove(&consumer).is_some()
     }
 
-    /// A consumer may have so many unsettled from now on; gives whether it is one of these. Where that is less, the front end
-    /// keeps the others back: nobody else waits for them.
+    /// Sets the prefetch limit of `consumer`. Returns whether it is one of these log consumers. If the limit is
+    /// lowered, the front end holds back the excess deliveries, since no other consumer waits for them.
     pub(crate) fn limit(&self, consumer: ConsumerId, prefetch: Option<NonZeroU16>) -> bool {
         let mut consumers = self.consumers();
         let Some(known) = consumers.get_mut(&consumer) else { return false };
@@ -146,7 +146,7 @@ impl LogConsumers {
         true
     }
 
-    /// So many deliveries were passed on; gives whether the consumer is one of these.
+    /// Records that `deliveries` messages were passed on. Returns whether `consumer` is one of these log consumers.
     pub(crate) fn taken(&self, consumer: ConsumerId, deliveries: u32) -> bool {
         let consumers = self.consumers();
         let Some(known) = consumers.get(&consumer) else { return false };
@@ -154,9 +154,9 @@ impl LogConsumers {
         true
     }
 
-    /// One delivery was settled.
+    /// Returns credit to `consumer` for one settled delivery.
     pub(crate) fn settled(&self, consumer: ConsumerId) {
-        // It may have ended.
+        // The consumer may have ended.
         if let Some(known) = self.consumers().get(&consumer) {
             known.flow.credit.add_permits(1);
         }
@@ -168,19 +168,19 @@ struct Task {
     new: NewLogConsumer,
     next: u64,
     flow: Arc<Flow>,
-    /// What was read, and is not sent yet.
+    /// Messages that were read but not sent yet.
     read: VecDeque<(u64, Bytes)>,
-    /// The memory of that.
+    /// The memory reserved for `read`.
     memory: Share,
-    /// Sent, and not known to be passed on.
+    /// Deliveries that were sent but are not known to be passed on.
     under_way: u32,
-    /// The client has all of that, and there is credit for one message, which is taken already.
+    /// The client has all sent deliveries, and credit for one more message is already acquired.
     may_send: bool,
 }
 
 impl Task {
-    /// Reads and sends until the log is gone, or the node stops. What is under way to the client and what is read ahead of it
-    /// are at most one answer of the log each.
+    /// Reads and sends until the log is gone or the node stops. At most one batch is in flight to the client, and at
+    /// most one is read ahead.
     async fn run(mut self) {
         loop {
             if self.read.is_empty() {
@@ -189,7 +189,7 @@ impl Task {
                     Ok(Some(answer)) => self.keep(answer, &node.log_keys).await,
                     Ok(None) => {
                         let (channel, consumer) = (self.new.channel, self.new.consumer);
-                        // The session may be going.
+                        // The session may be closing.
                         let _ = self.new.events.send(Event::ConsumerGone { channel, consumer });
                         return;
                     }
@@ -206,13 +206,14 @@ impl Task {
         }
     }
 
-    /// Whether the node lets its clients come to rest. The client is not told: its connection is closed next.
+    /// Whether the node has stopped deliveries for a shutdown. The client is not notified, because its connection is
+    /// closed next.
     fn is_stopped(&self) -> bool {
         self.node.upgrade().is_some_and(|node| node.shards.consumers().is_stopped())
     }
 
-    /// Keeps what is wanted of an answer. What there is no memory for is read again when there is some: the log has it. Only
-    /// who has a client that waits for it takes a turn: others would have to wait for those that read ahead of theirs.
+    /// Keeps the wanted messages of a batch. Those that do not fit in memory are read from the log again later. A task
+    /// queues for memory only once its client is waiting, or others would have to wait behind mere read-ahead.
     async fn keep(&mut self, answer: LogBatch, keys: &LogKeys) {
         let mut next = answer.messages.last().map_or(self.next, |(number, _)| number + 1);
         let mut wanted: Vec<_> =
@@ -220,7 +221,8 @@ impl Task {
         let all = wanted.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>();
         let (there, mut bytes) = (self.memory.taken(), all);
         if all > there && !self.memory.try_take(all - there) {
-            // The log may have grown while it waited: it goes on with what it has waited for.
+            // The log may have grown during the wait for memory. Continue with the messages that the memory was
+            // reserved for.
             while bytes > there
                 && let Some((number, message)) = wanted.pop()
             {
@@ -228,7 +230,7 @@ impl Task {
             }
             if wanted.is_empty() {
                 drop(wanted);
-                // Readers that have some and wait for more could have all there is, and would wait for each other.
+                // Release first: readers that hold memory while waiting for more could exhaust it and deadlock.
                 self.memory.give_back(there);
                 if !self.may_send {
                     self.until_wanted().await;
@@ -250,8 +252,8 @@ impl Task {
         filter.wants(&keys.of(self.new.queue, number, &message.properties, filter), &message.routing_key)
     }
 
-    /// Waits until the client has what was sent, and may have more. What was read ahead of it is forgotten where others need
-    /// the memory, and read again.
+    /// Waits until the client has received what was sent and has credit for more. If others need the memory, the
+    /// read-ahead is dropped and read again later.
     async fn until_wanted(&mut self) {
         let (flow, memory, under_way) = (self.flow.clone(), self.new.memory.clone(), self.under_way);
         let mut wanted = pin!(async {
@@ -274,11 +276,11 @@ impl Task {
         self.may_send = true;
     }
 
-    /// Sends what there is credit and memory for; false where nobody listens any more.
+    /// Sends as many messages as credit and memory allow. Returns false if the receiver is gone.
     fn send(&mut self) -> bool {
         let flow = self.flow.clone();
         self.may_send = false;
-        // Nobody else takes of it.
+        // Only this task acquires credit.
         let mut more = flow.credit.available_permits().min(self.read.len() - 1);
         let mut bytes = (more + 1).saturating_sub(FEW) as u64 * DELIVERY_BYTES;
         if bytes > 0 && !self.memory.try_take(bytes) {

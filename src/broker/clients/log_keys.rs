@@ -1,4 +1,4 @@
-//! The keys of messages of logs, each found once for all consumers of this node that have a filter.
+//! Caches the keys of log messages, so that each is extracted once for all of this node's consumers that have a filter.
 
 use std::{
     collections::HashMap,
@@ -9,11 +9,11 @@ use crc_fast::crc32_iscsi;
 use ferrymq_core::{ByteString, LogFilter, LogKey, Properties};
 use ferrymq_queue::QueueId;
 
-/// Each consumer looks through properties of fewer bytes by itself: that costs little more than to look the key up.
+/// Properties with fewer bytes bypass the cache: scanning them costs little more than a lookup.
 const LARGE: usize = 512;
-/// Bytes of what is remembered. Then all of it is forgotten, and what is still read is found once more.
+/// The cache size in bytes. When it is exceeded, the whole cache is cleared, and keys still in use are extracted again.
 const MOST_BYTES: usize = 1 << 20;
-/// Bytes that a key takes beyond its text, about.
+/// The approximate overhead of a cached key beyond its text, in bytes.
 const EACH: usize = 128;
 
 /// The keys that were last found in large properties. Thousands of consumers may read a message that has thousands of headers.
@@ -22,7 +22,8 @@ pub(crate) struct LogKeys(Mutex<Found>);
 
 #[derive(Debug, Default)]
 struct Found {
-    /// By log, number, and checksum of the properties: a shard whose volume was brought back gives its numbers again.
+    /// Keyed by log, message number and checksum of the properties, because a shard whose volume was restored reuses
+    /// message numbers.
     keys: HashMap<(QueueId, u64, u32), LogKey>,
     bytes: usize,
 }
@@ -32,7 +33,7 @@ impl LogKeys {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The key of the message of a log that has this number and these properties.
+    /// Returns the key of message `number` in log `queue`, given its `properties`.
     pub(super) fn of(&self, queue: QueueId, number: u64, properties: &Properties, filter: &LogFilter) -> LogKey {
         if properties.bytes.len() < LARGE {
             return filter.key_of(properties);
@@ -43,7 +44,7 @@ impl LogKeys {
             return key;
         }
         let (key, bytes) = match filter.key_of(properties) {
-            // A copy: a part of the message would keep all of it.
+            // Copy the key: a slice would keep the whole message in memory.
             LogKey::Text(text) => (LogKey::Text(ByteString::from(&*text)), EACH + text.len()),
             key => (key, EACH),
         };

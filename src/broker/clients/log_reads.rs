@@ -19,8 +19,8 @@ use crate::{
 impl Sessions {
     /// The number of the message at a position of a log.
     ///
-    /// An offset that another log has skipped to is refused where this one has never skipped, and has messages that came since:
-    /// at the end, the reader would pass over them. See docs/decisions/0045-offsets-after-a-loss.md.
+    /// An offset that another log has skipped to is refused if this log has never skipped and has messages newer than
+    /// that skip: the reader would start at the end and miss them. See docs/decisions/0045-offsets-after-a-loss.md.
     pub(crate) async fn find_in_log(&self, queue: &QueueLocation, position: LogPosition) -> Result<u64, Refusal> {
         let found = self.ask_for_position(queue, position).await?;
         let LogPosition::Offset(offset) = position else { return Ok(found) };
@@ -37,7 +37,7 @@ impl Sessions {
         Err(Refusal::Precondition { reason })
     }
 
-    /// What the leader of a log finds at a position.
+    /// Asks the log's leader for the number of the message at `position`.
     async fn ask_for_position(&self, queue: &QueueLocation, position: LogPosition) -> Result<u64, Refusal> {
         let call = Call::FindInLog { shard: queue.shard, queue: queue.id.get(), position };
         match self.shards.ask_about(queue, &call).await? {
@@ -46,12 +46,12 @@ impl Sessions {
         }
     }
 
-    /// Messages of a log of a shard from this one on, from this node's replica, or from another's where it has none. `None`
-    /// where the log is gone, or was lost with that shard: it goes on in another one, maybe without its end.
+    /// Reads a log starting at message `from`, from the local replica or, if there is none, from a peer's. Returns
+    /// `None` if the log is gone, or was lost with `shard` and continues in another shard, possibly without its tail.
     ///
     /// # Errors
     ///
-    /// No node that has a replica answers: to be tried again a little later.
+    /// No node with a replica answers. Retry a little later.
     pub(super) async fn read_log(&self, shard: u32, queue: QueueId, from: u64) -> Result<Option<LogBatch>, Refusal> {
         let placed_on = self.catalogue.read(|catalogue| {
             catalogue.queue_by_id(queue).filter(|(_, _, record)| record.shard == shard)?;
@@ -59,15 +59,15 @@ impl Sessions {
         })?;
         let Some(placed_on) = placed_on else { return Ok(None) };
         let mut left_behind_by = None;
-        // One that is being moved away from here may stop to follow, and one that is being filled has nothing yet. The leader has
-        // all of it, wherever the shard is to go.
+        // A replica that is being moved away may stop following, and one that is being filled has nothing yet. The
+        // leader has everything, wherever the shard is moving.
         if let Some(replica) = self.replicas.get(shard)
             && (replica.serves().is_some()
                 || (placed_on.contains(&self.local.id()) && replica.group.view().voters.contains(&self.local.id())))
         {
-            // It may have come to lead since that was said.
+            // The replica may have become leader since that report.
             left_behind_by = self.left_behind.by(shard).filter(|_| !replica.takes_upkeep());
-            // One that is behind gives what it has; what it has not is not waited for where others have it.
+            // A lagging replica returns what it has, and does not wait for messages that other replicas have.
             let is_behind = left_behind_by.is_some() || replica.group.is_behind();
             let wait = if is_behind { Duration::ZERO } else { WAIT };
             let batch = replica.read_log(&self.replicas.reader, &LogRead { queue, from, wait }).await;

@@ -1,4 +1,4 @@
-//! Who logs in, and the sessions of deleted users and virtual hosts.
+//! Authenticates clients, and closes the sessions of deleted users and virtual hosts.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,8 +9,8 @@ use tokio::{sync::watch, time::timeout};
 use super::Sessions;
 use crate::access::{number_of, reason_to_close};
 
-/// A login is answered within this time, whatever it waits for. A handshake ends without a word after ten seconds, which clients
-/// take for a wrong password.
+/// A login is answered within this time, whatever it waits for. A handshake is closed silently after ten seconds, which
+/// clients mistake for a wrong password.
 const ANSWER_WITHIN: Duration = Duration::from_secs(7);
 
 impl Sessions {
@@ -36,7 +36,8 @@ impl Sessions {
             let (record, number) = look_up().map_err(unavailable)?;
             let stored = record.as_ref().map(|record| record.password_hash.as_str()).filter(|hash| !hash.is_empty());
             let is_right = self.passwords.is_right(&user, stored, &password, address).await;
-            // Its turn may have taken seconds. Another hash is checked and not refused: it may be of the same password.
+            // The check may have queued for seconds. If the hash has changed, check again instead of refusing: the
+            // password may be the same.
             if look_up().map_err(unavailable)?.0 == record {
                 break (record.filter(|_| is_right), number);
             }
@@ -59,7 +60,7 @@ impl Sessions {
             let told = self.catalogue.read(|catalogue| {
                 for (user, number, host, events) in &open {
                     if let Some(reason) = reason_to_close(catalogue, user, *number, host) {
-                        // The session may be going.
+                        // The session may be closing.
                         let _ = events.send(Event::Closing(reason));
                     }
                 }

@@ -1,7 +1,7 @@
-//! The exclusive queues that sessions of this node count on, and the end of a session that has lost one.
+//! Tracks the exclusive queues that this node's sessions rely on, and closes a session that has lost one.
 //!
-//! Such a queue is deleted where its node counts as lost, which may only be cut off. Client libraries declare again only on a new
-//! connection, so the session is closed, unless its client has declared the queue again by itself.
+//! Such a queue is deleted when its node counts as lost, although the node may only be partitioned. Client libraries
+//! redeclare only on a new connection, so the session is closed, unless its client has already redeclared the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,23 +14,24 @@ use crate::{
     metadata::QueueLocation,
 };
 
-/// The exclusive queues that a session has made, and is not known to have ended.
+/// The exclusive queues that a session has created and is not known to have deleted.
 pub(crate) type Owned = BTreeMap<QueueId, OwnQueue>;
 
-/// One of them.
+/// An exclusive queue of a session.
 #[derive(Default)]
 pub(crate) struct OwnQueue {
     name: String,
     auto_delete: bool,
-    /// It has had the attribute `expires`, so it is meant to go while it has no consumer.
+    /// The queue has had the attribute `expires`, so its deletion is expected while it has no consumer.
     expires: bool,
-    /// Those that the session was given and has not ended. A leader may have ended them.
+    /// The consumers that the session has started and not cancelled. A leader may have cancelled them.
     consumers: BTreeSet<u64>,
-    /// Those that the session has asked for, and that may take effect.
+    /// The number of deletions that the session has requested and that may take effect.
     deletions: u32,
 }
 
-/// Forgets those that are gone; gives whether one of them was to stay, and has no successor of its name.
+/// Removes the queues in `gone` from `owned`. Returns whether one was deleted unexpectedly and has no successor with
+/// the same name.
 fn forget(owned: &mut Owned, gone: &BTreeSet<QueueId>) -> bool {
     let mut lost = BTreeSet::new();
     owned.retain(|id, queue| {
@@ -47,7 +48,7 @@ fn forget(owned: &mut Owned, gone: &BTreeSet<QueueId>) -> bool {
 }
 
 impl Sessions {
-    /// A session has made an exclusive queue.
+    /// Records that `session` has created an exclusive queue.
     pub(crate) fn own(&self, session: u64, queue: QueueId, declared: &QueueDeclaration) {
         let expires = declared.attributes.expires.is_some() || self.has_expiry(queue);
         if let Some(session) = self.all().get_mut(&session) {
@@ -69,7 +70,8 @@ impl Sessions {
             )
     }
 
-    /// Notes the unused queues that a policy has given `expires` since they were made: the catalogue forgets that with the queue.
+    /// Marks unused queues that got `expires` from a policy after their creation. The catalogue loses that information
+    /// when the queue is deleted.
     fn note_expiries(&self) {
         let mut unused = Vec::new();
         for (number, session) in self.all().iter() {
@@ -83,19 +85,20 @@ impl Sessions {
         }
     }
 
-    /// Does something with a queue, where it is a session's own.
+    /// Calls `with` on `queue`, if `session` owns it.
     fn with_own<T>(&self, session: u64, queue: QueueId, with: impl FnOnce(&mut OwnQueue) -> T) -> Option<T> {
         self.all().get_mut(&session)?.owned.get_mut(&queue).map(with)
     }
 
-    /// A session counts on a queue no more.
+    /// Records that `session` no longer relies on `queue`.
     fn disown(&self, session: u64, queue: QueueId) {
         if let Some(session) = self.all().get_mut(&session) {
             session.owned.remove(&queue);
         }
     }
 
-    /// Deletes a queue for a session, if it may go. The session counts on its own again where it is told that it stays.
+    /// Deletes a queue for a session, if the conditions in `only` hold. If the answer is that its own queue stays, the
+    /// session relies on it again.
     pub(crate) async fn delete_for(
         &self,
         session: u64,
@@ -112,12 +115,12 @@ impl Sessions {
         Ok(deletion)
     }
 
-    /// A session has got a consumer of a queue.
+    /// Records that `session` has a new consumer on `queue`.
     pub(crate) fn own_consumer(&self, session: u64, queue: QueueId, consumer: u64) {
         self.with_own(session, queue, |own| own.consumers.insert(consumer));
     }
 
-    /// Ends a consumer of a session, whose queue may go with it; gives that queue.
+    /// Cancels a session's consumer, which may auto-delete its queue. Returns that queue.
     pub(crate) fn end_consumer(&self, session: u64, consumer: u64) -> Option<QueueId> {
         let queue = self.shards.detach(consumer)?;
         let may_go = self.with_own(session, queue, |own| {
@@ -130,7 +133,7 @@ impl Sessions {
         Some(queue)
     }
 
-    /// Closes the sessions that count on a queue which the catalogue has forgotten.
+    /// Closes the sessions that rely on a queue that is no longer in the catalogue.
     pub(crate) fn close_deprived_sessions(&self) {
         if self.catalogue.has_queue_rules() {
             self.note_expiries();
@@ -140,17 +143,17 @@ impl Sessions {
             gone.extend(session.owned.keys().copied());
         }
         let gone = self.catalogue.read(|catalogue| {
-            // One with a higher number is newer than this node's copy.
+            // A queue with a higher id is newer than the local catalogue replica.
             gone.retain(|id| id.get() <= catalogue.records.next_queue && catalogue.queue_by_id(*id).is_none());
             gone
         });
         let Some(gone) = gone.ok().filter(|gone| !gone.is_empty()) else { return };
-        // Asked again: a session may have deleted its queue in between.
+        // Check the sessions again: one may have deleted its own queue meanwhile.
         for session in self.all().values_mut() {
             if forget(&mut session.owned, &gone) {
                 let reason = "an exclusive queue of this connection was deleted, as its broker was out of reach; \
                               connect again, and declare it anew";
-                // The session may be going.
+                // The session may be closing.
                 let _ = session.events.send(Event::Closing(reason.into()));
             }
         }

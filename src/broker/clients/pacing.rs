@@ -1,5 +1,5 @@
-//! How what clients declare, bind and get in vain is paced while a disk is short of space: each is written, and takes of
-//! the room that is left for consumers. See docs/decisions/0056-changes-on-a-full-disk.md.
+//! Throttles clients' declarations, bindings and get-requeue loops while a disk is short of space. Each of them is
+//! written, and uses space that is left for consumers. See docs/decisions/0056-changes-on-a-full-disk.md.
 
 use std::{
     collections::HashMap,
@@ -16,20 +16,20 @@ use tokio::{sync::Mutex, time::sleep};
 
 use super::Sessions;
 
-/// So many additions of an address go on at once, and so many returns on end of a session.
+/// How many additions per address, and consecutive requeues per session, are not throttled.
 const AT_ONCE: u32 = 1000;
-/// Each further one waits for so long, one after the other.
+/// The delay for each further one. They wait one at a time.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Addresses whose additions are counted. Each session of any other counts for itself.
+/// Maximum number of addresses whose additions are counted. For further addresses, each session is counted separately.
 const ADDRESSES: usize = 4096;
 
-/// How much each address has added since a disk is short of space: a client that connects again does not begin anew.
-/// Not by the network of one of IPv6, as shares are: all pods of a machine would wait for one that is broken.
+/// The additions per address since a disk became short of space, so that reconnecting does not reset the count. Unlike
+/// for shares, IPv6 addresses are not grouped by network: one broken pod would throttle all pods of its machine.
 #[derive(Default)]
 pub(crate) struct Additions(std::sync::Mutex<HashMap<IpAddr, u32>>);
 
 impl Additions {
-    /// Counts one more; gives how many came before it.
+    /// Counts an addition, and returns the previous count.
     fn count(&self, address: IpAddr) -> u32 {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let before = all.get(&address).copied().unwrap_or(0);
@@ -39,17 +39,18 @@ impl Additions {
         before
     }
 
-    /// There is room again.
+    /// Resets all counts, once there is disk space again.
     pub(crate) fn forget(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = HashMap::new();
     }
 }
 
-/// How much a session has written that frees nothing, which counts while a disk is short of space. No session waits for another.
+/// Counts a session's writes that free no space, to throttle them while a disk is short of space. No session waits for
+/// another.
 pub(crate) struct Pace {
     address: IpAddr,
     added: Mutex<u32>,
-    /// How often it has given messages back since it settled one.
+    /// How often the session has requeued messages since it last accepted or discarded one.
     returns: AtomicU32,
     /// Held by the get that waits.
     getting: Mutex<()>,
@@ -60,7 +61,7 @@ impl Pace {
         Self { address, added: Mutex::new(0), returns: AtomicU32::new(0), getting: Mutex::new(()) }
     }
 
-    /// The session has done this with messages of a queue.
+    /// Records how the session settled messages of a queue.
     pub(crate) fn note(&self, settlement: Settlement) {
         let returns = match settlement {
             Settlement::Requeue | Settlement::Fail => self.returns.load(Ordering::Relaxed).saturating_add(1),
@@ -69,8 +70,8 @@ impl Pace {
         self.returns.store(returns, Ordering::Relaxed);
     }
 
-    /// Waits until the session may get one more message, for as long as it gives all back and a disk `is_short`. Here and not at
-    /// the queue's leader, who cannot tell whose a get is.
+    /// Delays the session's next get while it requeues everything and a disk `is_short`. This is done here because the
+    /// queue's leader cannot tell which session a get belongs to.
     pub(crate) async fn until_next_get(&self, is_short: impl Fn() -> bool) {
         let is_paced = || self.returns.load(Ordering::Relaxed) >= AT_ONCE && is_short();
         if !is_paced() {
@@ -82,9 +83,9 @@ impl Pace {
         }
     }
 
-    /// Waits until the session may add one more, for as long as a disk `is_short`.
+    /// Throttles the session's next addition while a disk `is_short`.
     async fn until_next(&self, additions: &Additions, is_short: impl Fn() -> bool) {
-        // Held meanwhile: more channels make it no quicker.
+        // Held during the pause, so that more channels do not raise the rate.
         let mut added = self.added.lock().await;
         if additions.count(self.address).max(*added) >= AT_ONCE && is_short() {
             sleep(PAUSE).await;
@@ -94,7 +95,7 @@ impl Pace {
 }
 
 impl Sessions {
-    /// Waits until the session of this pace may add one more to the catalogue.
+    /// Waits until the session that owns `pace` may make its next addition to the catalogue.
     pub(crate) async fn until_next_addition(&self, pace: &Pace) {
         pace.until_next(&self.additions, || self.shards.spares_disks()).await;
     }

@@ -1,12 +1,12 @@
-//! Passwords are checked at a cost, so that whoever steals their hashes has little of them. Nobody can make that the cost of
-//! others: a password that was right or wrong is not checked again, and strangers wait for each other by address and by user.
+//! Password checks are expensive by design, so that stolen hashes are of little use. No client can impose that cost on
+//! others: both right and wrong results are cached, and unknown clients queue per address and per user.
 //!
-//! That no answer comes at once is an answer too. So a password that was right waits for its turn like any other, but for
-//! addresses from which it was brought before. Where the user has another hash since, it is checked again, before all strangers:
-//! the same password gets a new salt whenever it is told.
+//! The lack of an immediate answer leaks information too. So a password known to be right queues like any other, unless
+//! it comes from an address that has used it before. If the user's hash has changed since, the password is checked
+//! again, ahead of all unknown clients: the same password gets a new salt each time it is set.
 //!
-//! A check that has begun cannot be stopped. So its turns are its own and end with it, and what it finds is remembered, also
-//! where whoever logs in has gone.
+//! A running check cannot be cancelled. So it holds its locks and permits until it finishes, and its result is cached
+//! even if the client has gone.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -24,19 +24,19 @@ use ferrymq_core::{Lately, counted_as};
 use ferrymq_replication::task;
 use tokio::sync::{OwnedMutexGuard, Semaphore, oneshot};
 
-/// Passwords checked or hashed at a time: each takes a core for some time, by design.
+/// Maximum number of concurrent checks or hashes. Each occupies a core for some time, by design.
 const AT_A_TIME: usize = 2;
-/// Who brings a wrong password waits so long for the answer, and so does whoever comes from the same address with another
-/// password that was not brought from there before.
+/// The delay before a wrong password is answered. It also delays logins from the same address with another password
+/// that this address has not used before.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Wrong passwords that are remembered: those of clients that try again and again.
+/// How many wrong passwords are cached, for clients that keep retrying.
 const MOST_WRONG: usize = 1024;
-/// Addresses that are remembered of a password that is right.
+/// How many addresses are remembered for each right password.
 const MOST_ADDRESSES: usize = 1024;
-/// What the password of a user that there is not is checked against. It is nobody's, and costs what the others do.
+/// The dummy hash that is checked for a nonexistent user. It matches no password, and costs as much as a real one.
 const NOBODYS: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$bm9ib2R5IGF0IGFsbCEhIQ$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-/// Strangers can cause this as often as they try.
+/// Unauthenticated clients can trigger this log message with every attempt.
 const UNCHECKED: &str = "a login is refused, as its password could not be checked";
 
 /// A password could not be hashed.
@@ -50,10 +50,10 @@ pub(crate) struct Passwords {
     known: Arc<Mutex<Known>>,
     addresses: Turns<IpAddr>,
     users: Turns<String>,
-    /// Of users whose password was right by another hash. No guess has one of these.
+    /// Per-user locks for rechecking a password that matched a previous hash. A guess never takes one.
     returning: Turns<String>,
-    /// Strangers wait here, and only as many as there are places go on to those. So a new password is hashed behind no more of
-    /// them than that, however many there are, and needs no memory for a place of its own.
+    /// Unknown clients queue here, and only as many proceed as `places` has permits. So hashing a new password waits
+    /// behind at most that many of them, and needs no memory for a dedicated permit.
     line: Arc<Semaphore>,
     places: Arc<Semaphore>,
     lately: Arc<Lately>,
@@ -63,27 +63,27 @@ pub(crate) struct Passwords {
 
 #[derive(Default)]
 struct Known {
-    /// Of each user the one that was brought last of those that were right.
+    /// The most recently presented right password of each user.
     right: HashMap<String, Right>,
     wrong: VecDeque<u64>,
-    /// How many were brought.
+    /// The number of passwords presented so far.
     brought: u64,
 }
 
-/// A password that was right, and where it was brought from.
+/// A right password, and the addresses that have used it.
 struct Right {
     given: Given,
     from: VecDeque<IpAddr>,
 }
 
-/// A password that was brought for a user, as keyed hashes.
+/// A password presented for a user, as keyed hashes.
 #[derive(Clone, Copy)]
 struct Given {
-    /// With the hash that the user has. Only this says whether it is right.
+    /// Includes the user's stored hash. Only this field can show that the password is right.
     against_stored: u64,
-    /// Whatever hash the user has. This says no more than who need not wait.
+    /// Independent of the user's stored hash. It only decides who may skip the queue.
     text: u64,
-    /// Counts up as they are brought. Checks end in another order, and a later login has the later hash.
+    /// A sequence number in arrival order. Checks finish out of order, and a later login has the newer hash.
     number: u64,
 }
 
@@ -112,16 +112,16 @@ impl Default for Passwords {
 }
 
 impl Passwords {
-    /// Whether this is the password of a user, whose hash is `stored`; there is no such user where that is none, which takes
-    /// as long to find out.
+    /// Whether `password` matches the `stored` hash of `user`. `stored` is `None` for a nonexistent user, and the check
+    /// then takes just as long.
     pub(super) async fn is_right(&self, user: &str, stored: Option<&str>, password: &str, address: IpAddr) -> bool {
         let stored = stored.unwrap_or(NOBODYS);
         let login = (user, stored, password);
         let number = self.known().next_number();
         let given =
             Given { against_stored: self.key.hash_one(login), text: self.key.hash_one((user, password)), number };
-        // Also for where it came from before. Else each new pod would wait in the turn of its /64, and any neighbour that
-        // guesses could keep it out.
+        // Remembered addresses are grouped too. Otherwise each new pod would wait in the queue of its /64, and any
+        // neighbour that guesses passwords could lock it out.
         let address = counted_as(address);
         let (known, came_before) = {
             let known = self.known();
@@ -140,8 +140,8 @@ impl Passwords {
         right
     }
 
-    /// Finds out whether a password that was right still is, by the hash that the user has now. That is one check for each hash,
-    /// and for a password that was replaced one more whenever [`MOST_WRONG`] other wrong ones have come since.
+    /// Rechecks a previously right password against the user's current hash. That costs one check per hash. A replaced
+    /// password costs one more each time [`MOST_WRONG`] other wrong ones have evicted it from the cache.
     async fn again(&self, login: (&str, &str, &str), given: Given, address: IpAddr) -> bool {
         let turn = self.returning.take(login.0.to_owned()).await;
         if let Some(right) = self.known().says(login.0, given) {
@@ -150,7 +150,8 @@ impl Passwords {
         self.check(login, given, address, move |_| drop(turn)).await
     }
 
-    /// Finds it out in the turn of an address. One that is not known costs that a pause, unless it turns out to be right.
+    /// Checks a password under the lock of `address`. An uncached password blocks the address for a pause, unless it
+    /// turns out to be right.
     async fn in_turn(&self, login: (&str, &str, &str), given: Given, address: IpAddr) -> bool {
         let turn = self.addresses.take(address).await;
         if let Some(right) = self.known().says(login.0, given) {
@@ -164,11 +165,11 @@ impl Passwords {
             }
         });
         let tell = move |right: bool| {
-            // Nobody hears it where the node stops.
+            // The receiver is gone if the node is stopping.
             let _ = verdict.send(right);
         };
         let turn_of_user = self.users.take(login.0.to_owned()).await;
-        // Somebody else may have brought the same one meanwhile.
+        // Another login may have presented the same password meanwhile.
         if let Some(right) = self.known().says(login.0, given) {
             tell(right);
             return right;
@@ -182,7 +183,8 @@ impl Passwords {
         self.check(login, given, address, end_turns).await
     }
 
-    /// Remembers the verdict, and then ends the turns with it: also where nobody waits any more for a check that has begun.
+    /// Checks a password, caches the result, and then passes it to `end_turns`. Once the check has started, this
+    /// happens even if the caller has gone.
     async fn check(
         &self,
         (user, stored, password): (&str, &str, &str),
@@ -201,7 +203,8 @@ impl Passwords {
             let verdict = verify(&password, &hash);
             match verdict {
                 Ok(right) => known.lock().unwrap_or_else(PoisonError::into_inner).learn(&user, given, address, right),
-                // As without memory for it. Remembered as wrong, the right one would stay refused when there is some again.
+                // For example, out of memory. If this were cached as wrong, a right password would stay refused after
+                // memory is available again.
                 Err(error) if lately.is_news(UNCHECKED) => tracing::warn!(%error, "{UNCHECKED}"),
                 Err(error) => tracing::debug!(%error, "{UNCHECKED}"),
             }
@@ -224,7 +227,7 @@ impl Passwords {
         hashed.map_err(|error| HashError(error.to_string()))
     }
 
-    /// Forgets users that there are no more.
+    /// Forgets users that no longer exist.
     pub(super) fn keep(&self, is_there: impl Fn(&str) -> bool) {
         self.known().right.retain(|user, _| is_there(user));
     }
@@ -234,7 +237,7 @@ impl Passwords {
     }
 }
 
-/// Whether this is the password that was hashed; an error where that was not found out.
+/// Whether `password` matches `hash`. Returns an error if the check could not be done.
 fn verify(password: &str, hash: &str) -> Result<bool, password_hash::Error> {
     let parsed = PasswordHash::new(hash)?;
     match Argon2::default().verify_password(password.as_bytes(), &parsed) {
@@ -250,7 +253,7 @@ impl Known {
         self.brought
     }
 
-    /// Whether a password is right, where that is known.
+    /// Returns the cached result for a password, if any.
     fn says(&self, user: &str, given: Given) -> Option<bool> {
         if self.right.get(user).is_some_and(|right| right.given.is_same(given)) {
             return Some(true);
@@ -258,7 +261,7 @@ impl Known {
         self.wrong.contains(&given.against_stored).then_some(false)
     }
 
-    /// Whether this password was the one that was right last, by whatever hash, and was brought from this address.
+    /// Whether this is the user's last right password, against any hash, and `address` has used it before.
     fn came_before(&self, user: &str, given: Given, address: IpAddr) -> bool {
         self.right.get(user).is_some_and(|right| right.given.text == given.text && right.from.contains(&address))
     }
@@ -273,7 +276,7 @@ impl Known {
 
     fn learn(&mut self, user: &str, given: Given, address: IpAddr, right: bool) {
         if right {
-            // One that has waited may be right by a hash that was replaced meanwhile.
+            // A delayed check may have succeeded against a hash that was replaced meanwhile.
             let is_late = self.right.get(user).is_some_and(|known| known.given.number > given.number);
             if !is_late {
                 let same = self.right.remove(user).filter(|before| before.given.text == given.text);
@@ -290,7 +293,7 @@ impl Known {
     }
 }
 
-/// Turns: for each key one at a time, in the order in which they came.
+/// One FIFO lock per key.
 struct Turns<K>(Mutex<HashMap<K, Arc<tokio::sync::Mutex<()>>>>);
 
 impl<K> Default for Turns<K> {

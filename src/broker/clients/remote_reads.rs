@@ -1,5 +1,5 @@
-//! Reads of logs at other nodes. Each takes one of the requests that a link answers at a time, also while it waits for a
-//! message. So they are few: readers at the same place share one, and those that wait leave turns to those that need not.
+//! Log reads from other nodes. Each occupies one of a link's request slots, even while it waits for a message. So they
+//! are limited: readers at the same position share one read, and long polls leave permits for reads that need not wait.
 
 use std::{
     collections::HashMap,
@@ -16,38 +16,38 @@ use tokio::{
 
 use crate::shard::{LogBatch, WAIT};
 
-/// Reads at a time that wait where there is no message.
+/// Maximum number of concurrent long polls, which wait if there is no message.
 const WAITING: usize = 192;
-/// Reads at a time that are answered with what there is.
+/// Maximum number of concurrent reads that return without waiting.
 const PROMPT: usize = 64;
-/// How long a read waits that had to stand in line for that: others stand behind it.
+/// The wait of a long poll that had to queue for its permit. It is short because others are queued behind it.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-/// What is read, and where.
+/// The node, log and position to read from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RemoteRead {
     pub(crate) node: NodeId,
     pub(crate) shard: u32,
     pub(crate) queue: QueueId,
-    /// From this message on.
+    /// The number of the first message to read.
     pub(crate) from: u64,
 }
 
 type Answer = OnceCell<Option<LogBatch>>;
 
-/// A read that is under way.
+/// A read in flight.
 #[derive(Default)]
 struct Shared {
     readers: usize,
     answer: Arc<Answer>,
 }
 
-/// The reads of a node at others.
+/// This node's log reads from its peers.
 pub(crate) struct RemoteReads {
     waiting: Arc<Semaphore>,
     prompt: Arc<Semaphore>,
     shared: Mutex<HashMap<RemoteRead, Shared>>,
-    /// Those that have a turn.
+    /// The requests that hold a permit.
     requests: Mutex<JoinSet<()>>,
 }
 
@@ -57,7 +57,7 @@ impl RemoteReads {
         Self { waiting, prompt, shared: Mutex::default(), requests: Mutex::new(JoinSet::new()) }
     }
 
-    /// Ends the requests that are under way: they would keep their links open.
+    /// Aborts the requests in flight, which would otherwise keep their links open.
     pub(crate) fn stop(&self) {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
@@ -66,8 +66,8 @@ impl RemoteReads {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The answer to a read, or `None` where none comes. `ask` asks the other node, which is to wait so long for a message.
-    /// Where the reader that asks goes away, the next one of the same place asks.
+    /// Returns the answer to `read`, or `None` if none arrives. `ask` calls the peer; its argument is how long the peer
+    /// waits for a message. If the calling reader is cancelled, the next reader at the same position makes the call.
     pub(crate) async fn read<A, F>(&self, read: RemoteRead, ask: A) -> Option<LogBatch>
     where
         A: Fn(Duration) -> F,
@@ -81,7 +81,8 @@ impl RemoteReads {
     fn join(&self, read: RemoteRead) -> Reader<'_> {
         let mut all = self.shared();
         let shared = all.entry(read).or_default();
-        // Who had an empty answer and asks again would get it at once and without end, while another one has yet to take it.
+        // Otherwise a reader that retries after an empty answer would spin on that answer until the other readers have
+        // taken it.
         if shared.answer.initialized() {
             shared.answer = Arc::default();
         }
@@ -106,7 +107,8 @@ impl RemoteReads {
         self.begin(turn, ask(SHORT_WAIT)).await.ok()?
     }
 
-    /// Begins a request. It has its turn until it ends, also where its reader goes: the other node does not hear of that.
+    /// Starts a request. It keeps its permit until it finishes, even if its reader is cancelled, because the peer does
+    /// not learn of that.
     fn begin<F>(&self, turn: OwnedSemaphorePermit, request: F) -> oneshot::Receiver<Option<LogBatch>>
     where
         F: Future<Output = Option<LogBatch>> + Send + 'static,
@@ -124,7 +126,7 @@ impl RemoteReads {
     }
 }
 
-/// One of those that share a read, which is forgotten with the last of them.
+/// One of the readers that share a read. The read is removed when the last one is dropped.
 struct Reader<'a> {
     reads: &'a RemoteReads,
     read: RemoteRead,

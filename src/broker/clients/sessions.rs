@@ -1,4 +1,4 @@
-//! Sessions open, hear of alarms, and close.
+//! Opens and closes sessions, and notifies them of alarms.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,10 +25,10 @@ use crate::{
     transactions::Transactions,
 };
 
-/// The part of a node's memory beyond which clients make no more bindings: one of so many.
+/// The node's memory is divided by this to get the budget beyond which clients cannot create bindings.
 const FOR_BINDINGS: u64 = 4;
-/// The part beyond which clients make no more exchanges and queues. It is not that of bindings: who may only bind would keep
-/// all others from declaring a queue.
+/// The same for exchanges and queues. Their budget is separate, or a user who may only bind could keep all others from
+/// declaring a queue.
 const FOR_NAMED: u64 = 4;
 
 /// The sessions of this node's clients, and what they share.
@@ -45,11 +45,12 @@ pub(crate) struct Sessions {
     /// Held while alarms are checked and sessions notified, so that they hear of changes in order.
     updating_blocked: Mutex<()>,
     pub(crate) additions: Additions,
-    /// What there is for bindings. Taken of it are those on their way to the catalogue, which counts the others.
+    /// The memory budget for bindings. Only those in flight to the catalogue are charged here; the catalogue counts the
+    /// rest.
     pub(crate) memory_of_bindings: Memory,
     /// The same for exchanges and queues.
     pub(crate) memory_of_named: Memory,
-    /// Held while queues are deleted that sessions left behind.
+    /// Held while the queues of closed sessions are being deleted.
     pub(super) deleting_left: tokio::sync::Mutex<()>,
     pub(crate) remote_reads: RemoteReads,
     pub(super) left_behind: LeftBehind,
@@ -61,7 +62,7 @@ pub(crate) struct Sessions {
 /// A session of this node.
 pub(crate) struct OpenSession {
     pub(crate) user: Arc<str>,
-    /// The user's number, where it was declared.
+    /// The user's number, if the user was declared.
     pub(crate) number: Option<u64>,
     pub(crate) host: VirtualHostName,
     pub(crate) events: EventSender,
@@ -104,12 +105,12 @@ impl Sessions {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A session begins, and is told where publishers wait.
+    /// Registers a session, and notifies it if publishers are blocked.
     pub(crate) fn add(&self, number: u64, access: &Access, events: EventSender) {
-        // Under the lock: it is told of the end later than of this.
+        // Under the lock, so that `Unblocked` cannot overtake this `Blocked`.
         let mut sessions = self.all();
         if let Some(reason) = &*self.shards.blocked.borrow() {
-            // The receiver is its own.
+            // The session itself holds the receiver.
             let _ = events.send(Event::Blocked(reason.clone()));
         }
         let (user, owned) = (access.user().clone(), BTreeMap::new());
@@ -121,15 +122,16 @@ impl Sessions {
         self.next_session.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Tells every session.
+    /// Sends an event to every session.
     pub(crate) fn notify_sessions(&self, event: impl Fn() -> Event) {
         for session in self.all().values() {
-            // A session may be going.
+            // The session may be closing.
             let _ = session.events.send(event());
         }
     }
 
-    /// A session is gone: its consumers go, what it holds goes back, its queues are deleted.
+    /// Cleans up a closed session: detaches its consumers, requeues its unsettled messages, and deletes its exclusive
+    /// queues.
     pub(crate) fn close(self: &Arc<Self>, owner: Owner) {
         self.replies.close_session(owner.session);
         let held = self.shards.telling.of_one(|| {
@@ -142,7 +144,7 @@ impl Sessions {
         for (shard, queue, messages) in held {
             for messages in messages.chunks(SETTLED_TOGETHER) {
                 self.shards.telling.of_one(|| {
-                    // What its leader took for lost may have come for another session by now.
+                    // A message that the leader considered lost may have been delivered to another session by now.
                     if let Some(back) = self.shards.consumers().giving_back(owner.session, (shard, queue), messages) {
                         self.shards.give_back(shard, queue, &back);
                     }
@@ -166,7 +168,7 @@ impl Sessions {
         run == self.local.run() && self.all().contains_key(&session)
     }
 
-    /// Blocks publishers while this node or another one has too much in memory, and lets them go on after.
+    /// Blocks publishers while this node or a peer is short of memory or disk, and unblocks them afterwards.
     pub(crate) fn update_blocked(&self) {
         let _one_at_a_time = self.updating_blocked.lock().unwrap_or_else(PoisonError::into_inner);
         self.local.memory().set_process_short(self.local.is_over_high_water());
@@ -177,8 +179,8 @@ impl Sessions {
         self.local.memory().set_short_elsewhere(elsewhere.is_some());
         let own = self.peers.shortage().map(|shortage| format!("low on {}", shortage.name()));
         let reason = own.or_else(|| {
-            // One that was removed from the cluster may run on, and say what it likes. What was heard last of one that is out of
-            // reach may have come behind the end of the link to it: nobody would take it back.
+            // Only reachable nodes count. A removed node may keep running and report anything. An unreachable node's
+            // last alarm may have arrived after the link to it closed, and would never be cleared.
             let (node, shortage) = self.peers.leaders.any_alarm(|node, _| self.peers.is_within_reach(node))?;
             Some(format!("node {node} is low on {}", shortage.name()))
         });

@@ -1,4 +1,4 @@
-//! A node's data directory: opened, looked at, and set aside where it is damaged.
+//! Opens and verifies a node's data directory, and sets the data aside if it is damaged.
 //!
 //! ```text
 //!   damage ──> damaged.json: found ──> moving ──> set aside ──> healed

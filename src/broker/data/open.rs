@@ -1,4 +1,4 @@
-//! Opening a node's data, or what is to be done where it is damaged.
+//! Opens a node's data, and handles damage.
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -16,8 +16,8 @@ use crate::{
     settings::Settings,
 };
 
-/// How long a start waits for another process to let go of the data: one that was deleted by force, or whose node was out
-/// of reach, may still be stopping in order while the next one starts.
+/// How long a start waits for another process to release the data. A process that was force-deleted, or whose node was
+/// unreachable, may still be shutting down gracefully while the next one starts.
 const DATA_IN_USE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
@@ -26,7 +26,7 @@ pub(crate) struct Opened {
     pub(crate) store: Store,
     pub(crate) file: IdentityFile,
     pub(crate) identity: Identity,
-    /// Damage for which the node is being filled anew.
+    /// The damage for which the node is being refilled.
     pub(crate) damage: Option<Record>,
 }
 
@@ -48,7 +48,7 @@ pub(crate) async fn open_when_free(settings: &Settings) -> Result<Opened, StartE
                     let directory = settings.directory.display();
                     tracing::warn!(%directory, "another process has the data open; waits until it has ended");
                 }
-                // Nobody is told when the lock on a file is free.
+                // Poll, because there is no notification when a file lock is released.
                 sleep(LOOK_AGAIN).await;
             }
             opened => return opened,
@@ -56,13 +56,13 @@ pub(crate) async fn open_when_free(settings: &Settings) -> Result<Opened, StartE
     }
 }
 
-/// Opens a node's data. What is damaged is set aside, where there are others to fill the node anew: it is then a new node.
+/// Opens a node's data. Damaged data is set aside if other nodes can refill this one, which then becomes a new node.
 /// Blocks.
 ///
 /// # Errors
 ///
-/// [`StartError::Damaged`] where there are no others; otherwise whatever keeps the data from being opened, and is no
-/// damage.
+/// [`StartError::Damaged`] if the data is damaged and there are no other nodes; otherwise any error, other than damage,
+/// that prevents opening the data.
 pub(crate) fn open(settings: &Settings) -> Result<Opened, StartError> {
     let directory = Directory { disk: settings.disk.clone(), path: settings.directory.clone() };
     let unusable = |source| StartError::Directory { directory: settings.directory.clone(), source };
@@ -92,8 +92,8 @@ pub(crate) fn open(settings: &Settings) -> Result<Opened, StartError> {
     Ok(opened)
 }
 
-/// What an earlier run found decides, whether it shows now or not. Only a node that is alone looks again: it may have been
-/// restored since.
+/// Acts on damage that an earlier run found, whether or not it still shows. Only a lone node verifies its data again,
+/// since it may have been restored.
 fn after(directory: &Directory, found: Record) -> Result<Option<Record>, StartError> {
     if has_others(directory) {
         return Ok(Some(directory.set_aside(found)?));
@@ -113,18 +113,19 @@ fn after(directory: &Directory, found: Record) -> Result<Option<Record>, StartEr
 fn try_open(settings: &Settings, directory: &Directory, record: Option<Record>) -> Result<Opened, StartError> {
     let unusable = |source| StartError::Directory { directory: directory.path.clone(), source };
     let file = IdentityFile::new(directory.disk.clone(), &directory.path);
-    // Before an empty one is made in its place: who a node is was written after its journal was made.
+    // Check before an empty journal is created. The identity is written after the journal is created, so it implies
+    // that there was one.
     if file.is_there().map_err(unusable)? && !directory.has_journal().map_err(unusable)? {
         return Err(StartError::NoJournal { path: directory.journal() });
     }
-    // It holds the lock on the directory.
+    // The store holds the lock on the directory.
     let store = Store::open(settings.disk.clone(), settings.directory.clone(), settings.journal)?;
     let identity = file.start(store.is_empty())?;
     let damage = record.filter(|record| record.state == State::SetAside);
     Ok(Opened { store, file, identity, damage })
 }
 
-/// Other nodes are known, by the last membership that can be read.
+/// Whether the last readable membership lists other nodes.
 fn has_others(directory: &Directory) -> bool {
     let file = IdentityFile::new(directory.disk.clone(), &directory.path);
     file.last_known().is_some_and(|membership| membership.has_others())
@@ -139,11 +140,11 @@ fn alone(directory: &Directory, record: &Record) -> StartError {
     }
 }
 
-/// What is found from now on is noted for the next start.
+/// Records any damage found from now on, for the next start.
 fn note_damage(store: &Store, directory: Directory) {
     store.on_damage(move |damage: &Damage| {
         let noted = directory.record().and_then(|earlier| match earlier {
-            // The first one stays.
+            // Keep the first damage that was found.
             Some(earlier) if earlier.state == State::Found => Ok(()),
             earlier => directory.note(&Record::found(&directory.path, damage, earlier.as_ref())),
         });

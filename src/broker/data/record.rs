@@ -1,4 +1,4 @@
-//! `damaged.json`: what is known of damage to a node's data, until it is in sync again.
+//! `damaged.json`: records damage to a node's data until the node is in sync again.
 
 use std::{io, path::Path};
 
@@ -9,15 +9,15 @@ use serde::{Deserialize, Serialize};
 /// The name of the file.
 pub(crate) const NAME: &str = "damaged.json";
 
-/// How far it is.
+/// The stage of recovery from the damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum State {
-    /// The damage was found; the data is where it was.
+    /// The damage was found, and the data has not been moved yet.
     Found,
-    /// The data is being moved to the newest of the sets.
+    /// The data is being moved to the newest directory in `sets`.
     Moving,
-    /// It is there, and the node is being filled anew.
+    /// The data has been moved, and the node is being refilled.
     SetAside,
     /// The node is in sync again.
     Healed,
@@ -27,21 +27,21 @@ pub(crate) enum State {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Record {
-    /// The damaged file, as it is named in the data directory; none where all of it is whole, and of no use any more.
+    /// The damaged file, relative to the data directory. Empty if the data is intact but no longer usable.
     pub(crate) file: String,
     /// Where in it the damage begins, in bytes.
     pub(crate) offset: u64,
     /// What is wrong, as a sentence.
     pub(crate) problem: String,
     pub(crate) state: State,
-    /// Bytes of the newest of the sets, once it is whole.
+    /// The size in bytes of the newest directory in `sets`, once the move is complete.
     pub(crate) bytes: u64,
     /// Directories in the data directory with data that was set aside, the oldest first.
     pub(crate) sets: Vec<String>,
 }
 
 impl Record {
-    /// Damage that was just found, after what was known of earlier damage.
+    /// Creates the record for newly found damage, keeping the `sets` of the `earlier` record.
     pub(crate) fn found(directory: &Path, damage: &Damage, earlier: Option<&Self>) -> Self {
         let file = damage.path.strip_prefix(directory).unwrap_or(&damage.path);
         Self {
@@ -54,7 +54,7 @@ impl Record {
         }
     }
 
-    /// What is there; one that cannot be understood is damage itself.
+    /// Reads the record, if there is one. A record that cannot be parsed counts as damage itself.
     pub(crate) fn read(disk: &dyn Disk, directory: &Path) -> io::Result<Option<Self>> {
         let path = directory.join(NAME);
         match atomic_file::read(disk, &path) {
@@ -72,7 +72,7 @@ impl Record {
         atomic_file::replace(disk, &directory.join(NAME), &bytes)
     }
 
-    /// What is said of the node while it is being filled, as the beginning of a sentence.
+    /// Returns the start of the node's status message while it is being refilled.
     pub(crate) fn told(&self) -> String {
         let set = self.sets.last().map_or("", String::as_str);
         let why = match &*self.file {

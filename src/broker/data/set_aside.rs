@@ -19,21 +19,21 @@ use crate::{
 const JOURNAL: &str = "journal";
 const SNAPSHOTS: &str = "snapshots";
 
-/// Held by who writes the record while the node runs: damage is found on any thread, at any moment.
+/// Held to write the record while the node runs, because any thread may find damage at any time.
 static RECORD: Mutex<()> = Mutex::new(());
 
 /// Data could not be set aside, or not be cleared away.
 #[derive(Debug, thiserror::Error)]
 pub enum SetAsideError {
-    /// The journal did not move.
+    /// The journal could not be moved.
     #[error("cannot set the damaged journal aside")]
     Journal(#[from] OpenError),
-    /// Something else did not.
+    /// Other data could not be moved.
     #[error("cannot set damaged data aside in {path}")]
     Disk {
-        /// Where it was to go, or the file.
+        /// The destination, or the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
@@ -51,7 +51,8 @@ impl Directory {
         Record::read(&*self.disk, &self.path)
     }
 
-    /// Notes damage that was found while the node runs, for the next start. On a full disk the copy of who it is makes room.
+    /// Records damage found at run time, for the next start. If the disk is full, deletes the copy of the identity file
+    /// to make room.
     pub(crate) fn note(&self, found: &Record) -> io::Result<()> {
         let _turn = RECORD.lock().unwrap_or_else(PoisonError::into_inner);
         match found.write(&*self.disk, &self.path) {
@@ -75,19 +76,19 @@ impl Directory {
         self.path.join(SNAPSHOTS)
     }
 
-    /// Moves all of the node's data to a directory of its own, in which nobody looks for it. Cut short by a crash, it is
-    /// to be gone on with, before anything is read from what is left.
+    /// Moves all of the node's data to a separate directory, where nothing reads it. If a crash interrupts the move, it
+    /// must be resumed before any remaining data is read.
     pub(crate) fn set_aside(&self, mut record: Record) -> Result<Record, SetAsideError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| SetAsideError::Disk { path, source }
         };
-        // On a full disk the record and the journal that begins then take the place of what means nothing any more.
+        // Delete obsolete files first, so that a full disk has room for the record and the new journal.
         remove_spares(&*self.disk, &self.journal())?;
         remove_left_behind(&*self.disk, &self.path).map_err(failed(&self.path))?;
         if record.state != State::Moving {
             let now = task::time_of_day() / 1000;
-            // Two within a second are two.
+            // Two sets created within one second need distinct names.
             let name = (now..).map(|at| format!("damaged-{at}")).find(|name| !record.sets.contains(name));
             record.sets.extend(name);
             record.state = State::Moving;
@@ -95,9 +96,10 @@ impl Directory {
         }
         let set = self.path.join(record.sets.last().map_or("damaged", String::as_str));
         self.disk.create_directory(&set).map_err(failed(&set))?;
-        // Who the node was goes first: no start finds it with a part of its data.
+        // Move the identity first, so that no start finds it with only part of its data.
         self.move_files(&self.path, &set, |name| identity::NAMES.contains(&name)).map_err(failed(&set))?;
-        // The logs that come next may be of another history, of which the archive has nothing.
+        // Move the archiving progress too: the next logs may have a different history, of which the archive has
+        // nothing.
         self.move_files(&self.path, &set, |name| name == noted::NAME).map_err(failed(&set))?;
         self.move_files(&self.snapshots(), &set.join(SNAPSHOTS), |_| true).map_err(failed(&set))?;
         relocate(&*self.disk, &self.journal(), &set.join(JOURNAL))?;
@@ -110,7 +112,7 @@ impl Directory {
         Ok(record)
     }
 
-    /// The node is in sync again: all but the newest of the sets are removed.
+    /// Removes all set-aside directories but the newest, once the node is in sync again.
     pub(crate) fn heal(&self, mut record: Record) -> io::Result<()> {
         let newest = record.sets.pop();
         for set in &record.sets {
@@ -120,7 +122,7 @@ impl Directory {
             tracing::info!(set, bytes, "damaged data that was set aside earlier is removed");
         }
         let turn = RECORD.lock().unwrap_or_else(PoisonError::into_inner);
-        // Damage that was found meanwhile is for the next start.
+        // Leave damage that was found meanwhile for the next start to handle.
         if self.record()?.is_some_and(|now| now.state == State::Found) {
             return Ok(());
         }

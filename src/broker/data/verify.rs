@@ -1,4 +1,4 @@
-//! Looks at all of a node's data, changes nothing, and says what it found.
+//! Verifies all of a node's data without changing it, and reports the findings.
 
 use std::{
     io,
@@ -15,42 +15,43 @@ use crate::{
     node::StartError,
 };
 
-/// What was found in a node's data.
+/// The result of verifying a node's data.
 #[derive(Debug, Default)]
 pub struct DataReport {
-    /// Every file that was looked at.
+    /// Every file that was checked.
     pub files: Vec<FileReport>,
-    /// What is wrong; empty where nothing is.
+    /// The problems found, if any.
     pub problems: Vec<DataProblem>,
-    /// What a crash left of a batch that was never acknowledged, which opening cuts off, as a sentence: no damage.
+    /// Describes a partial, never acknowledged batch that a crash left behind. This is not damage; opening the journal
+    /// truncates it.
     pub torn_tail: Option<String>,
 }
 
-/// What was found in one file.
+/// The result of verifying one file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileReport {
     /// The file.
     pub path: PathBuf,
-    /// Its valid records, where it has such.
+    /// The number of valid records, if the file consists of records.
     pub records: Option<u64>,
     /// Bytes that were verified.
     pub bytes: u64,
 }
 
-/// Something that is not what was written.
+/// Data that differs from what was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataProblem {
     /// The file.
     pub path: PathBuf,
-    /// Where in it, in bytes.
+    /// The byte offset in the file.
     pub offset: u64,
-    /// What, as a sentence.
+    /// A sentence that describes the problem.
     pub problem: String,
-    /// The next start puts it right by itself: nothing was lost.
+    /// The next start repairs this automatically, and nothing was lost.
     pub mended_by_start: bool,
 }
 
-/// Why a node's data cannot be looked at.
+/// Why a node's data cannot be verified.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// A broker has it open.
@@ -59,29 +60,29 @@ pub enum VerifyError {
         /// The directory.
         directory: PathBuf,
     },
-    /// There is no data of a node.
+    /// The directory contains no node data.
     #[error("{directory} is neither the data directory of a broker nor that of its journal")]
     NotData {
         /// The directory.
         directory: PathBuf,
     },
-    /// The disk refused.
+    /// A disk operation failed.
     #[error("cannot read {path}")]
     Disk {
         /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
-/// Verifies every byte of a node's data: segments and their indexes, snapshots, and who the node is. `path` is its data
-/// directory, or only that of its journal. Blocks.
+/// Verifies every byte of a node's data: segments and their indexes, snapshots, and the identity. `path` is the data
+/// directory, or just the journal directory. Blocks.
 ///
 /// # Errors
 ///
-/// [`VerifyError`]: it cannot be looked at. Damage is in the report.
+/// [`VerifyError`]: the data cannot be checked. Damage is returned in the report.
 pub fn verify(disk: &Arc<dyn Disk>, path: &Path) -> Result<DataReport, VerifyError> {
     let directory = Directory { disk: disk.clone(), path: path.to_owned() };
     let file = IdentityFile::new(disk.clone(), path);
@@ -104,7 +105,7 @@ pub fn verify(disk: &Arc<dyn Disk>, path: &Path) -> Result<DataReport, VerifyErr
         report.problem(path.clone(), 0, StartError::NoJournal { path }.to_string());
     }
     if report.problems.iter().any(|problem| !problem.mended_by_start) {
-        // Entries that were lost would be taken for purged, and whole snapshots for too old.
+        // Otherwise lost entries would look purged, and intact snapshots would look too old.
         logs = Logs::default();
     }
     report.snapshots(&**disk, &directory.snapshots(), logs)?;

@@ -1,17 +1,18 @@
-//! Messages for consumers, apart from what they came with.
+//! Copies messages for consumers out of the buffers that they arrived in.
 
 use bytes::{Bytes, BytesMut};
 
 use super::consumers::LEAST_BYTES;
 
-/// From so many bytes on a message stays where it is: what it came with is hardly larger.
+/// A message of at least this many bytes is not copied: its buffer is hardly larger.
 const LARGE: usize = 1 << 20;
 
-/// Puts messages into memory of their own. They are parts of entries of the log, of up to two megabytes each, or of what was read
-/// of a link: a client that does not take a few would keep all of that.
+/// Copies messages into their own memory. They are slices of log entries of up to two megabytes each, or of a link's
+/// read buffer. A client that leaves a few of them unread would keep all those buffers alive.
 ///
-/// The last one goes by itself where it may be larger than its window: it can be put off for want of memory, and the others must
-/// not keep it then. No earlier one is so large, as nothing is handed out behind one that fills the window.
+/// The last message is copied separately if it may exceed its window: it can be deferred for lack of memory, and the
+/// others must not keep it alive then. No earlier message is that large, as nothing is delivered after one that fills
+/// the window.
 pub(crate) fn apart<T>(messages: &mut [(T, Bytes)]) {
     let may_be_put_off = messages.last().is_some_and(|(_, bytes)| bytes.len() as u64 > LEAST_BYTES);
     let at = messages.len() - usize::from(may_be_put_off);

@@ -9,22 +9,24 @@ use crate::{
 };
 
 impl ShardClient {
-    /// A consumer was attached to an auto-delete queue: once this has succeeded, the queue goes with its last one.
+    /// Records that an auto-delete queue has a consumer. Once this succeeds, the queue is deleted when its last
+    /// consumer leaves.
     pub(crate) async fn note_consumer(&self, queue: &QueueLocation) -> Result<(), Refusal> {
         let QueueLocation { shard, id, .. } = *queue;
         if self.catalogue.level() >= LEVEL_OF_RENEWAL {
-            // Where the queue is gone, the consumer is told so as all others are.
+            // If the queue is gone, this consumer is notified like all others.
             return self.ask_leader(shard, &Call::NoteConsumer { shard, queue: id.get() }).await.map(|_| ());
         }
         let noted = self.put_and_wait(shard, |commands| {
-            // Another node may have declared it just now: a shard notes nothing of a queue that it has not.
+            // Another node may have just declared the queue, and a shard records nothing about a queue that it does not
+            // have.
             commands.create(id);
             commands.passing(id);
         });
         noted.await
     }
 
-    /// An auto-delete queue is declared again: from now on it goes with no consumer that is lost already.
+    /// Renews a redeclared auto-delete queue, so that a consumer that is already lost no longer causes its deletion.
     pub(crate) async fn renew(&self, queue: &QueueLocation) -> Result<(), Refusal> {
         if self.catalogue.level() < LEVEL_OF_RENEWAL {
             return Ok(());

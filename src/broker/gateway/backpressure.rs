@@ -3,8 +3,8 @@
 use super::ShardClient;
 
 impl ShardClient {
-    /// Waits while too much is on its way to one of these shards, and then while publishers are to wait: a disk may have
-    /// filled with that.
+    /// Waits while the outbox of any of `shards` is full, and then while publishers are blocked: the backlog may have
+    /// filled a disk.
     pub(crate) async fn until_room(&self, shards: impl Iterator<Item = u32>) {
         for shard in shards {
             let outbox = self.outbox(shard);
@@ -15,18 +15,18 @@ impl ShardClient {
         }
     }
 
-    /// Waits while publishers are to wait.
+    /// Waits while publishers are blocked.
     pub(crate) async fn until_not_blocked(&self) {
         if self.blocked.borrow().is_some() {
             let mut blocked = self.blocked.subscribe();
-            // The sender lives as long as this does.
+            // The sender lives as long as `self`.
             let _ = blocked.wait_for(Option::is_none).await;
         }
     }
 
     /// Whether publishers wait, and a disk is short of space.
     pub(crate) fn spares_disks(&self) -> bool {
-        // The disk is asked only then.
+        // The disk is checked only while publishers are blocked.
         let publishers_wait = self.blocked.borrow().is_some();
         publishers_wait && self.peers.is_any_disk_short()
     }

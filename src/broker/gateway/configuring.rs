@@ -11,7 +11,8 @@ use ferrymq_queue::{QueueConfig, QueueId};
 
 use super::ShardClient;
 
-/// Beyond so many queues, all revisions are forgotten, so that deleted queues leave nothing behind. Each is then sent once more.
+/// Beyond this many queues, all revisions are forgotten, so that deleted queues leave nothing behind. Each is then sent
+/// once more.
 const REMEMBERED: usize = 100_000;
 /// Queues whose last check is cached, at most.
 const SLOTS: u64 = 1024;
@@ -81,7 +82,7 @@ impl ShardClient {
     }
 }
 
-/// Returns a configuration as a shard takes it; none where the queue is gone.
+/// Converts a configuration into the form that a shard takes. Returns `None` if the queue is gone.
 pub(crate) fn queue_config(catalogue: &Catalogue, queue: QueueId, wanted: &Configuration) -> Option<QueueConfig> {
     let (virtual_host, name, _) = catalogue.queue_by_id(queue)?;
     Some(QueueConfig {

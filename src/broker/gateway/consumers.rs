@@ -1,4 +1,4 @@
-//! Consumers of this node, and what they hold. What comes for them later is in `consumers/late.rs`.
+//! This node's consumers and their unsettled messages. Deferred deliveries are in `consumers/late.rs`.
 
 mod active;
 mod late;
@@ -26,32 +26,32 @@ use crate::{
     shard::Handed,
 };
 
-/// What is under way to one consumer at most, where its prefetch is not less.
+/// The most that may be in flight to one consumer, unless its prefetch is lower.
 const WINDOW: Window = Window { deliveries: 1024, bytes: 1 << 20 };
-/// Bytes of the window that any consumer has, however many there are.
+/// The minimum window in bytes, however many consumers there are.
 pub(super) const LEAST_BYTES: u64 = 16 << 10;
-/// Bytes that a delivery takes beside its message, about: while it waits for room on its channel, or as frames with the tag of its
-/// consumer. That is thirty times what an empty message has.
+/// The approximate overhead of a delivery in bytes, while it waits for room on its channel or as frames with its
+/// consumer tag. That is thirty times the size of an empty message.
 pub(crate) const DELIVERY_BYTES: u64 = 512;
-/// A consumer has one of so many parts of the memory that others have left for windows. So the first ones have large windows,
-/// and all together never more than there is, but for the least.
+/// A new consumer gets `1 / PARTS` of the remaining window memory. So the first consumers have large windows, and the
+/// total stays within the budget, except for minimum windows.
 const PARTS: u64 = 16;
-/// Grants are told when one of so many parts of the window has gathered.
+/// Credit is sent to the leader once `1 / GRANTS` of the window has accumulated.
 const GRANTS: u32 = 4;
 
-/// Consumers and gets that a run has at most for each millisecond that it lasts, as a power of two.
+/// The base-2 logarithm of the maximum number of consumers and gets per millisecond of a run.
 const IN_A_MILLISECOND: u32 = 20;
 
-/// Consumers of this node, and what is counted as messages pass.
+/// This node's consumers and message counters.
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     state: Mutex<State>,
-    /// Consumers that are kept elsewhere.
+    /// The number of log consumers, which are kept elsewhere.
     of_logs: AtomicU64,
-    /// The node stops: those are sent nothing more.
+    /// Set when the node stops: log consumers get no more deliveries.
     is_stopped: AtomicBool,
     counters: Counters,
-    /// The memory of windows. It is taken as a whole when a consumer comes, so that no message costs anything.
+    /// The memory budget for windows. A new consumer reserves its whole window, so there is no cost per message.
     windows: Memory,
 }
 
@@ -62,11 +62,12 @@ struct State {
     /// Session and consumer.
     of_sessions: BTreeSet<(u64, u64)>,
     holds: Holds,
-    /// What came for a consumer behind a message that was put off. Whoever brings that one takes it, also of one that is gone.
+    /// Messages that arrived behind a deferred one, by consumer. The task that delivers the deferred message takes
+    /// them, even if the consumer is gone.
     behind: HashMap<u64, Handed>,
-    /// The shards of gets that are under way, by their numbers.
+    /// The shard of each get in flight, by the get's number.
     getting: BTreeMap<u64, u32>,
-    /// The leader that each shard's consumers were made known to: its term, and its epoch.
+    /// For each shard, the term and epoch of the leader that the consumers were last reported to.
     told: HashMap<u32, (u64, u64)>,
 }
 
@@ -77,7 +78,7 @@ impl State {
         Some(entry)
     }
 
-    /// Whether the leader of this term is followed by another one, to which the consumers were made known.
+    /// Whether the consumers have been reported to a leader of a later term than `term`.
     fn is_over(&self, shard: u32, term: u64) -> bool {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::ServeWhenDeposed.is_set() {
@@ -94,17 +95,17 @@ struct Entry {
     events: EventSender,
     shard: u32,
     attachment: Attachment,
-    /// A leader let it consume; else it only wants to.
+    /// Whether a leader has accepted the consumer. Otherwise it is still attaching.
     is_attached: bool,
     /// When it last became the single active consumer.
     activation: Option<Activation>,
-    /// The memory of its window. Its front end has it, too, and may keep it longer.
+    /// The memory reserved for its window. Its front end shares the reservation and may keep it longer.
     window: Arc<Share>,
-    /// What there is for messages that are larger than its window.
+    /// The memory budget for messages that are larger than its window.
     memory: Memory,
     late: Option<Awaited>,
     under_way: InFlight,
-    /// Passed on, and not granted again yet.
+    /// Deliveries that were passed on to the client and not yet returned as credit.
     passed_on: Window,
 }
 
@@ -114,11 +115,11 @@ impl Entry {
         self.passed_on.deliveries += deliveries;
     }
 
-    /// So many deliveries were passed on; gives how many are to be granted, where it is time.
+    /// Counts `deliveries` as passed on. Returns the credit to grant, if a grant is due.
     fn passed_on(&mut self, deliveries: u32) -> Option<u32> {
         self.count_passed_on(deliveries);
-        // A leader that was told only the sum of what is under way would take all its bytes off, and what it sent then would
-        // gather behind the one that is to come later.
+        // A leader that knows only the total in flight would subtract all its bytes, and its next deliveries would pile
+        // up behind the deferred message.
         if self.late.is_some() {
             return None;
         }
@@ -134,11 +135,11 @@ impl Entry {
 pub(crate) struct Left {
     /// Its consumers, with their shards and queues.
     pub(crate) consumers: Vec<(u64, u32, u64)>,
-    /// What it holds, by shard and queue.
+    /// Its unsettled messages, by shard and queue.
     pub(crate) held: Vec<(u32, QueueId, Vec<u64>)>,
 }
 
-/// A consumer to be.
+/// The parameters of a new consumer.
 pub(crate) struct NewConsumer {
     pub(crate) session: u64,
     pub(crate) channel: u16,
@@ -148,12 +149,12 @@ pub(crate) struct NewConsumer {
     pub(crate) prefetch: Option<u16>,
     pub(crate) priority: i32,
     pub(crate) exclusive: bool,
-    /// What there is for messages that are larger than its window.
+    /// The memory budget for messages that are larger than its window.
     pub(crate) memory: Memory,
 }
 
 impl Consumers {
-    /// Without any yet; their windows have this memory.
+    /// Creates an empty set of consumers, with `windows` as the memory budget for their windows.
     pub(crate) fn new(windows: Memory) -> Self {
         Self { windows, ..Self::default() }
     }
@@ -166,41 +167,41 @@ impl Consumers {
         &self.counters
     }
 
-    /// A run of this node begins. Its consumers and gets have numbers that those of earlier runs had not, which leaders may
-    /// know of still: who began with the number of another one would get what that one consumed, or keep what it held.
+    /// Starts a run of this node. Its consumers and gets must not reuse numbers of earlier runs, which leaders may
+    /// still know: a reused number would inherit the old consumer's deliveries or unsettled messages.
     pub(crate) fn begin(&self, run: u64) {
         // Runs are numbered by the milliseconds since 1970.
         self.state().last = run << IN_A_MILLISECOND;
     }
 
-    /// How many consumers there are, those included that are kept elsewhere.
+    /// Returns the number of consumers, including log consumers.
     pub(crate) fn count(&self) -> u64 {
         self.state().consumers.len() as u64 + self.of_logs.load(Ordering::Relaxed)
     }
 
-    /// A consumer that is kept elsewhere has come.
+    /// Counts a new log consumer.
     pub(crate) fn came_elsewhere(&self) {
         self.of_logs.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// One of those has gone.
+    /// Stops counting a log consumer.
     pub(crate) fn gone_elsewhere(&self) {
         self.of_logs.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// A number for a consumer that is kept elsewhere.
+    /// Allocates a number for a consumer that is kept elsewhere.
     pub(crate) fn next_number(&self) -> u64 {
         let mut state = self.state();
         state.last += 1;
         state.last
     }
 
-    /// Makes a consumer, which is to be attached like this.
+    /// Creates a consumer, and returns the attachment to send to the leader.
     pub(crate) fn add(&self, new: NewConsumer) -> Attachment {
         let mut memory = self.windows.share(Work::Reading);
         let left = self.windows.most().saturating_sub(self.windows.taken());
         let bytes = (left / PARTS).min(WINDOW.bytes);
-        // Another one may come at the same time, and take it.
+        // A concurrent consumer may take the memory first.
         let has_more = bytes > LEAST_BYTES && memory.try_take(bytes);
         let bytes = if has_more { bytes } else { LEAST_BYTES };
         let deliveries = u32::try_from(bytes / DELIVERY_BYTES).unwrap_or(u32::MAX).min(WINDOW.deliveries);
@@ -239,7 +240,7 @@ impl Consumers {
         self.state().consumers.contains_key(&consumer)
     }
 
-    /// How a consumer is to be attached by now; nothing where it is gone, or is to get nothing more.
+    /// Returns a consumer's current attachment, or `None` if it is gone or deliveries have stopped.
     pub(crate) fn wanted(&self, consumer: u64) -> Option<Attachment> {
         self.state().consumers.get(&consumer).filter(|_| !self.is_stopped()).map(|entry| entry.attachment.clone())
     }
@@ -249,23 +250,25 @@ impl Consumers {
         self.state().consumers.get(&consumer).map(|entry| Arc::clone(&entry.window))
     }
 
-    /// The leader that a shard's consumers were made known to last: its term, and its epoch.
+    /// Returns the term and epoch of the leader that a shard's consumers were last reported to.
     pub(crate) fn told(&self, shard: u32) -> Option<(u64, u64)> {
         self.state().told.get(&shard).copied()
     }
 
-    /// A leader has attached a consumer, which was asked when leaders had been told so much: later ones hear of it as of all
-    /// others. Returns false where one has heard of the others since: it does not know of this one, and is to be asked.
+    /// Marks a consumer as attached, so that later resyncs report it with the others. `told` is the last resync before
+    /// the attach request. Returns false if there was another resync since: that leader does not know this consumer,
+    /// and must be asked.
     pub(crate) fn is_attached(&self, consumer: u64, told: Option<(u64, u64)>) -> bool {
         let mut state = self.state();
         let State { consumers, told: now, .. } = &mut *state;
-        // One that is gone was told so.
+        // A consumer that is gone has been notified already.
         let Some(entry) = consumers.get_mut(&consumer) else { return true };
         entry.is_attached = now.get(&entry.shard).copied() == told;
         entry.is_attached
     }
 
-    /// Removes a consumer; gives its shard and queue, and what it holds and was yet to come: that is to be returned.
+    /// Removes a consumer. Returns its shard, its queue, and the messages that it holds but has not received, which
+    /// must be requeued.
     pub(crate) fn remove(&self, consumer: u64) -> Option<(u32, u64, Vec<Unsettled>)> {
         let mut state = self.state();
         let entry = state.remove(consumer)?;
@@ -281,12 +284,12 @@ impl Consumers {
         state.consumers.iter().map(|(id, entry)| (*id, entry.shard, entry.attachment.queue)).collect()
     }
 
-    /// Whether consumers are to get nothing more.
+    /// Whether deliveries have stopped.
     pub(crate) fn is_stopped(&self) -> bool {
         self.is_stopped.load(Ordering::Relaxed)
     }
 
-    /// Consumers are to get nothing more. No leader hears of those of queues from now on: gives them, with their shards and
+    /// Stops all deliveries. Consumers of queues are no longer reported to leaders. Returns them with their shards and
     /// queues.
     pub(crate) fn stop(&self) -> Vec<(u64, u32, u64)> {
         self.is_stopped.store(true, Ordering::Relaxed);
@@ -294,7 +297,7 @@ impl Consumers {
         self.attached()
     }
 
-    /// Removes a session's consumers, and gives them; and what it holds.
+    /// Removes a session's consumers. Returns them and the session's unsettled messages.
     pub(crate) fn remove_session(&self, session: u64) -> Left {
         let mut state = self.state();
         let of_session = state.of_sessions.range((session, 0)..=(session, u64::MAX));
@@ -305,8 +308,8 @@ impl Consumers {
         Left { consumers, held }
     }
 
-    /// Messages for a consumer. Returns those that nobody takes, because it is gone: they are to be returned. And the one that is to
-    /// come later, where there is one.
+    /// Delivers messages to a consumer. Returns the messages to requeue because the consumer is gone, and the deferred
+    /// message, if any.
     pub(crate) fn deliver(
         &self,
         shard: u32,
@@ -317,7 +320,8 @@ impl Consumers {
     ) -> (Vec<Unsettled>, Option<Late>) {
         apart(&mut messages);
         let mut state = self.state();
-        // From a leader that another one has followed: that one does not know of it, and hands it out itself.
+        // The sender is a deposed leader. Its successor does not know of these deliveries, and delivers the messages
+        // itself.
         if state.is_over(shard, term) {
             return (Vec::new(), None);
         }
@@ -331,7 +335,7 @@ impl Consumers {
         let (mut deliveries, mut late) = (Vec::with_capacity(messages.len()), None);
         for (holding, bytes) in messages {
             let size = bytes.len() as u64;
-            // Its leader counts the same, whatever comes of it here.
+            // The leader counts the message as in flight too, whatever happens to it here.
             entry.under_way.put(size);
             if entry.late.is_some() {
                 behind.entry(consumer).or_default().push((holding, bytes));
@@ -355,11 +359,11 @@ impl Consumers {
         }
         self.counters.delivered(&deliveries);
         let event = Event::Deliveries { channel: entry.channel, consumer: ConsumerId(consumer), deliveries };
-        // The session may be going; what it holds goes back when it has gone.
+        // The session may be closing. Its unsettled messages are requeued once it has closed.
         let _ = entry.events.send(event);
     }
 
-    /// A get begins; gives its number.
+    /// Registers a get, and returns its number.
     pub(crate) fn get_begins(&self, shard: u32) -> u64 {
         let mut state = self.state();
         state.last += 1;
@@ -368,8 +372,8 @@ impl Consumers {
         number
     }
 
-    /// A get took a message from the leader of this term. Returns false where another one has followed that, which does not
-    /// know of it, or where somebody else has got the message since: then nothing was taken.
+    /// Records that a get took a message from the leader of `term`. Returns false, and takes nothing, if that leader
+    /// has a successor, which does not know of the get, or if the message has been redelivered since.
     pub(crate) fn took(&self, number: u64, term: u64, queue: QueueId, holding: Unsettled, session: u64) -> bool {
         let mut state = self.state();
         let Some(shard) = state.getting.get(&number).copied() else { return false };
@@ -381,13 +385,14 @@ impl Consumers {
         true
     }
 
-    /// A get has ended. Gives its shard where it is not known what it took.
+    /// Ends a get. Returns its shard if its result has not been recorded.
     pub(crate) fn get_ends(&self, number: u64) -> Option<u32> {
         self.state().getting.remove(&number)
     }
 
-    /// A session settles these messages, as they were handed to it. Returns those that it can still settle like this, and those of
-    /// them that are held, as they are. That is one step, as any of them may come again at any moment.
+    /// Starts to settle a session's deliveries. Returns the messages to which `settlement` still applies, and the
+    /// current deliveries of those that are held. This is one atomic step, as any of them may be redelivered at any
+    /// moment.
     pub(crate) fn settling(
         &self,
         session: u64,
@@ -401,24 +406,24 @@ impl Consumers {
         Some((messages, held))
     }
 
-    /// A session gives back those of these messages that no other one has got since. Gives them, as they were held.
+    /// Starts to requeue those of `messages` that no other session has received since. Returns their deliveries.
     pub(crate) fn giving_back(&self, session: u64, from: (u32, QueueId), messages: &[u64]) -> Option<Vec<Unsettled>> {
         let mut state = self.state();
         let own = state.holds.with_session(session, from, messages)?;
         Some(state.holds.settling(from.1, &own, Settlement::Requeue))
     }
 
-    /// These messages are settled. One that came again meanwhile is held anew, and stays so.
+    /// Releases settled messages. A message that was redelivered meanwhile stays unsettled.
     pub(crate) fn release(&self, queue: QueueId, messages: &[Unsettled]) {
         self.state().holds.release(queue, messages);
     }
 
-    /// Lets go of the room for what was held once.
+    /// Frees the capacity that settled messages have left.
     pub(crate) fn shrink(&self) {
         self.state().holds.shrink();
     }
 
-    /// A consumer passed on so many deliveries. Gives shard, queue and number, where it is time to tell the leader.
+    /// Counts `deliveries` as passed on to the client. Returns shard, queue and credit if a grant to the leader is due.
     pub(crate) fn passed_on(&self, consumer: u64, deliveries: u32) -> Option<(u32, u64, u32)> {
         let mut state = self.state();
         let entry = state.consumers.get_mut(&consumer)?;
@@ -426,7 +431,7 @@ impl Consumers {
         Some((entry.shard, entry.attachment.queue, granted))
     }
 
-    /// A consumer may hold so many from now on. Gives shard and queue, where that is new.
+    /// Sets a consumer's prefetch. Returns its shard and queue if the value has changed.
     pub(crate) fn limit(&self, consumer: u64, prefetch: Option<u16>) -> Option<(u32, u64)> {
         let mut state = self.state();
         let entry = state.consumers.get_mut(&consumer)?;
@@ -434,23 +439,24 @@ impl Consumers {
         (before != prefetch).then_some((entry.shard, entry.attachment.queue))
     }
 
-    /// A consumer's queue is gone, or is another one's alone. Gives shard and queue, where that is new.
+    /// Cancels a consumer whose queue is gone or has another, exclusive consumer. Returns its shard and queue, unless
+    /// it was removed already.
     pub(crate) fn gone(&self, consumer: u64) -> Option<(u32, u64)> {
         let mut state = self.state();
         let entry = state.remove(consumer)?;
         let event = Event::ConsumerGone { channel: entry.channel, consumer: ConsumerId(consumer) };
-        // The session may be going.
+        // The session may be closing.
         let _ = entry.events.send(event);
         Some((entry.shard, entry.attachment.queue))
     }
 
-    /// Whether it takes long to put together what a leader of a shard is to know.
+    /// Whether the resync report for a shard takes long to build.
     pub(crate) fn have_much_to_tell(&self, shard: u32) -> bool {
         self.state().holds.count(shard) > CLAIMED_TOGETHER
     }
 
-    /// What a leader of a shard is to know, in its epoch, or `None` where it was told, or is followed by another one. While it
-    /// leads, its epochs go up.
+    /// Builds the resync report for the leader of `term` in `epoch`. Returns `None` if that leader has had the report
+    /// or has a successor. Epochs increase within a term.
     pub(crate) fn claims(&self, shard: u32, term: u64, epoch: u64) -> Option<Claims> {
         let mut state = self.state();
         let told = state.told.entry(shard).or_default();
@@ -460,13 +466,14 @@ impl Consumers {
         *told = (term, epoch);
         let (mut attachments, mut under_way, mut attaching) = (Vec::new(), Vec::new(), Vec::new());
         for (consumer, entry) in state.consumers.iter_mut().filter(|(_, entry)| entry.shard == shard) {
-            // Who only wants to consume asks by itself: it could take a queue from who has it for itself.
+            // A consumer that is still attaching sends its own request. If reported, it could take a queue from its
+            // exclusive consumer.
             if !entry.is_attached {
                 attaching.push(*consumer);
                 continue;
             }
             attachments.push(entry.attachment.clone());
-            // What was passed on is under way no more for who counts from here.
+            // The leader counts from this report, in which deliveries that were passed on are no longer in flight.
             entry.passed_on = Window::default();
             under_way.push((*consumer, entry.under_way.all()));
         }

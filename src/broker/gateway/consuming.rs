@@ -12,13 +12,13 @@ use crate::{
     shard::Handed,
 };
 
-/// Messages that are settled by one command.
+/// The maximum number of messages that one command settles.
 pub(crate) const SETTLED_TOGETHER: usize = 50_000;
 
-/// A message that was put off, of this shard and queue.
+/// A deferred message, with its shard and queue.
 type PutOff = (u32, QueueId, Late);
 
-/// What was put off and nobody reads yet. It may come from a thread that begins no tasks.
+/// Deferred messages that no task is reading yet. They may come from a thread that does not spawn tasks.
 pub(crate) struct AllPutOff {
     put: mpsc::UnboundedSender<PutOff>,
     pub(crate) take: Mutex<mpsc::UnboundedReceiver<PutOff>>,
@@ -32,17 +32,19 @@ impl Default for AllPutOff {
 }
 
 impl ShardClient {
-    /// Settles those of these deliveries that a session still can. In parts: no request is big, whatever a client holds.
+    /// Settles those of `ids` that the session can still settle. Works in chunks, so that requests stay small however
+    /// much a client holds.
     pub(crate) fn settle(&self, session: u64, from: (u32, QueueId), ids: &[DeliveryId], settlement: Settlement) {
         self.configure_before_settling(from, settlement);
         for ids in ids.chunks(SETTLED_TOGETHER) {
-            // A leader could hear first that a message is back, and then that it is held: nobody else would ever get it.
+            // Without the lock, a leader could see a message requeued and then reported as held, and would never
+            // redeliver it.
             self.telling.of_one(|| self.settle_together(session, from, ids, settlement));
         }
     }
 
-    /// Gives back what came for a consumer that is gone. The shard may be locked, so this waits for no turn to tell leaders:
-    /// that it goes back was noted as it came.
+    /// Requeues messages that arrived for a consumer that is gone. The shard may be locked, so this does not take the
+    /// `telling` lock: the messages were marked as being requeued on arrival.
     pub(crate) fn give_back(&self, shard: u32, queue: QueueId, held: &[Unsettled]) {
         self.put(shard, Some(Waiter::Settled { queue, messages: held.to_vec() }), |commands| {
             commands.requeue(queue, self.local.id(), held);
@@ -70,12 +72,12 @@ impl ShardClient {
         });
     }
 
-    /// Attaches a consumer at whoever leads its queue; gives false where another one has the queue for itself.
+    /// Attaches a consumer at its queue's leader. Returns false if another consumer has the queue exclusively.
     pub(crate) async fn consume(&self, queue: &QueueLocation, attachment: Attachment) -> Result<bool, Refusal> {
         let (shard, consumer) = (queue.shard, attachment.consumer);
         let call = Call::Attach { shard, attachment };
         loop {
-            // In turn: who is asked from here on has heard it.
+            // Read under the lock, so that this resync report precedes the request below.
             let told = self.telling.of_one(|| self.consumers().told(shard));
             match self.ask_about(queue, &call).await? {
                 Reply::Attached(true) if !self.consumers().is_attached(consumer, told) => {}
@@ -85,8 +87,8 @@ impl ShardClient {
         }
     }
 
-    /// Stops all consumers of logs, and detaches those of queues; what is on its way to them still comes. Others may lead by now,
-    /// and not be known yet: they do not hear of them.
+    /// Stops all consumers of logs, and detaches those of queues. Deliveries in flight still arrive. There may be new
+    /// leaders that this node does not know yet; the consumers are not reported to them.
     pub(crate) fn stop_deliveries(&self) {
         self.telling.of_one(|| {
             for (consumer, shard, queue) in self.consumers().stop() {
@@ -95,7 +97,7 @@ impl ShardClient {
         });
     }
 
-    /// Detaches a consumer; gives its queue's number.
+    /// Detaches a consumer, and returns its queue's id.
     pub(crate) fn detach(&self, consumer: u64) -> Option<QueueId> {
         self.telling.of_one(|| {
             let (shard, queue, back) = self.consumers().remove(consumer)?;
@@ -108,7 +110,8 @@ impl ShardClient {
         })
     }
 
-    /// Another node has ended a consumer. It may lead no more, and who does may have been told of that consumer.
+    /// Handles another node's cancellation of a consumer. That node may no longer lead, and the consumer may have been
+    /// reported to the current leader.
     pub(crate) fn on_gone(&self, consumer: u64) {
         self.telling.of_one(|| {
             if let Some((shard, queue)) = self.consumers().gone(consumer) {
@@ -117,7 +120,7 @@ impl ShardClient {
         });
     }
 
-    /// A consumer has passed on so many deliveries.
+    /// Grants credit for `deliveries` messages that a consumer has passed on.
     pub(crate) fn grant(&self, consumer: u64, deliveries: u32) {
         self.telling.of_one(|| {
             if let Some((shard, queue, deliveries)) = self.consumers().passed_on(consumer, deliveries) {
@@ -126,7 +129,7 @@ impl ShardClient {
         });
     }
 
-    /// A consumer may hold so many deliveries from now on.
+    /// Sets a consumer's prefetch.
     pub(crate) fn limit(&self, consumer: u64, prefetch: Option<u16>) {
         self.telling.of_one(|| {
             if let Some((shard, queue)) = self.consumers().limit(consumer, prefetch) {
@@ -136,19 +139,19 @@ impl ShardClient {
     }
 
     pub(crate) fn notify_leader(&self, shard: u32, notice: Notice) {
-        // Where the leader changes, the next one is told all there is.
+        // If the leader changes, the next one gets the full state in a resync.
         if let Some(leader) = self.peers.leaders.of(shard) {
             self.peers.notify(leader, notice);
         }
     }
 
-    /// A consumer gets a message later.
+    /// Schedules a deferred delivery.
     fn put_off(&self, shard: u32, queue: QueueId, late: Late) {
-        // The receiver lives as long as this.
+        // The receiver lives as long as `self`.
         let _ = self.all_put_off.put.send((shard, queue, late));
     }
 
-    /// Messages for a consumer of this node. Returns false where it is gone: they go back.
+    /// Delivers messages to a consumer of this node. If the consumer is gone, requeues them and returns false.
     pub(crate) fn deliver(&self, shard: u32, term: u64, consumer: u64, queue: QueueId, messages: Handed) -> bool {
         let (back, late) = self.consumers().deliver(shard, term, consumer, queue, messages);
         if let Some(late) = late {

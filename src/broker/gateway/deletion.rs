@@ -1,8 +1,8 @@
 //! The one way in which a queue is deleted.
 //!
-//! It begins in the queue's shard, which compares there and then whether the queue may go: from that moment on nothing is
-//! confirmed into it. Only then does the catalogue forget it, so that its name is free. What is interrupted in between is
-//! finished by the shard's leader, as it matches its queues with the catalogue's.
+//! Deletion begins in the queue's shard, which checks the conditions atomically. From then on, no publish to the queue
+//! is confirmed. Only then does the catalogue remove the queue and free its name. If this is interrupted in between,
+//! the shard's leader finishes it when it reconciles its queues with the catalogue.
 
 use ferrymq_catalogue::Command;
 use ferrymq_core::Refusal;
@@ -14,28 +14,28 @@ use crate::{
     refusal::unavailable,
 };
 
-/// When a queue is to be deleted.
+/// The conditions for deleting a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Only {
-    /// Nobody consumes.
+    /// The queue has no consumers.
     pub(crate) if_unused: bool,
     /// It has no messages.
     pub(crate) if_empty: bool,
 }
 
-/// What became of a queue that was to be deleted.
+/// The outcome of a request to delete a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) enum Deletion {
-    /// It is gone, with so many messages that nobody held.
+    /// The queue is deleted. `messages` counts those that were ready.
     Done { messages: u64 },
-    /// Somebody consumes.
+    /// The queue has consumers.
     InUse,
-    /// It has so many messages.
+    /// The queue still has messages.
     NotEmpty { messages: u64 },
 }
 
 impl ShardClient {
-    /// Deletes a queue, if it may go.
+    /// Deletes a queue if it meets the conditions in `only`.
     pub(crate) async fn delete_queue(&self, queue: &QueueLocation, only: Only) -> Result<Deletion, Refusal> {
         let call = Call::DeleteQueue { shard: queue.shard, queue: queue.id.get(), only };
         let deletion = match self.ask_leader(queue.shard, &call).await? {
@@ -49,7 +49,7 @@ impl ShardClient {
         Ok(deletion)
     }
 
-    /// Lets the catalogue forget a queue that is gone in its shard.
+    /// Removes a queue from the catalogue after its shard has deleted it.
     pub(crate) async fn forget_queue(&self, queue: &QueueLocation) -> Result<(), Refusal> {
         let (virtual_host, name) = (queue.virtual_host.clone(), queue.name.clone());
         self.catalogue.propose(Command::DeleteQueue { virtual_host, name, id: Some(queue.id.get()) }).await.map(|_| ())

@@ -12,12 +12,12 @@ use crate::{
     timeouts::{LONGEST_ANSWER, PATIENCE},
 };
 
-/// Bytes of memory that a get takes before it is known what it gets, where there are as many.
+/// Bytes that a get reserves, if available, before it knows the message's size.
 const ROOM_TO_GET: u64 = 64 << 10;
-/// A message of so many bytes is got in any case: whoever holds all memory keeps nobody from it.
+/// A message of up to this many bytes needs no reservation, so a client that holds all memory cannot block such gets.
 const LITTLE: u64 = 4 << 10;
 
-/// A get that is under way. Where it is given up, the leader is told so: it is not known here what it took.
+/// A get in flight. If it is abandoned, the leader is notified, as this node does not know what it took.
 struct GetInFlight<'a> {
     shards: &'a ShardClient,
     queue: QueueId,
@@ -40,8 +40,8 @@ impl Drop for GetInFlight<'_> {
 }
 
 impl ShardClient {
-    /// Asks for a message for the get of this number, which gets a large one once there is memory for it. The message is kept
-    /// for it meanwhile.
+    /// Requests a message for the get with `number`. A large message is fetched once there is memory for it; the leader
+    /// keeps it for this get meanwhile.
     async fn ask_for_message(
         &self,
         place: &QueueLocation,
@@ -59,7 +59,7 @@ impl ShardClient {
                 Reply::NoRoom { bytes } => (room, took) = (bytes, true),
                 reply => return Ok((reply, memory)),
             }
-            // Before it waits for more: others that have some wait for more, too.
+            // Release before waiting for more: other gets that have some memory wait for more too.
             memory.give_back(memory.taken());
             if timeout_at(until, memory.take(room)).await.is_err() {
                 return Err(unavailable("this broker has no memory for a large message just now; try again later"));
@@ -67,7 +67,7 @@ impl ShardClient {
         }
     }
 
-    /// Takes a message for a session, where there is one, and some of this memory for it: many may be got at a time.
+    /// Takes a message for a session, if there is one. Reserves space for it in `memory`, as many gets may run at once.
     pub(crate) async fn get(
         &self,
         place: &QueueLocation,

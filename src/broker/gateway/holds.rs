@@ -1,4 +1,4 @@
-//! What consumers and gets of this node hold.
+//! The unsettled messages of this node's consumers and gets.
 
 use std::{
     cmp::Ordering,
@@ -12,26 +12,26 @@ use crate::link::{CLAIMED_TOGETHER, Claimed, HeldBy};
 
 /// The session of a consumer that is gone.
 pub(super) const NOBODY: u64 = 0;
-/// What a session was handed is not looked through for fewer messages.
+/// A session's list of deliveries is not pruned while it is shorter than this.
 const FEW: usize = 16;
 
-/// What is held, by queue; and by session, as each takes with it what is its own.
+/// Unsettled messages by queue, and by session, so that a closing session finds its own.
 #[derive(Debug, Default)]
 pub(super) struct Holds {
     queues: HashMap<QueueId, Held>,
     sessions: HashMap<u64, Taken>,
-    /// Those of both that had room to spare when something was settled, since the last [`Self::shrink`].
+    /// The queues and sessions in which a settlement has left spare capacity since the last [`Self::shrink`].
     roomy_queues: BTreeSet<QueueId>,
     roomy_sessions: BTreeSet<u64>,
 }
 
-/// What a session was handed: what it holds is among it.
+/// The messages delivered to a session: a superset of its unsettled ones.
 #[derive(Debug, Default)]
 struct Taken {
     messages: Vec<(QueueId, u64)>,
-    /// When there are so many, those are forgotten that it holds no more.
+    /// The length at which messages that the session no longer holds are pruned.
     enough: usize,
-    /// About how many were settled since that was done last.
+    /// The approximate number of messages settled since the last pruning.
     settled: usize,
 }
 
@@ -48,11 +48,11 @@ impl Taken {
     }
 
     fn keep_only(&mut self, is_held: impl Fn(QueueId, u64) -> bool) {
-        // One that was given back and came again is there more than once.
+        // A message that was requeued and redelivered is listed more than once.
         self.messages.sort_unstable();
         self.messages.dedup();
         self.messages.retain(|(queue, message)| is_held(*queue, *message));
-        // As many have come until the next time: each is looked at a few times at most.
+        // The list must double before the next pruning, so the amortised cost is a few checks per message.
         self.enough = 2 * self.messages.len() + FEW;
         self.messages.shrink_to(self.enough);
         self.settled = 0;
@@ -70,9 +70,9 @@ struct Hold {
     /// The consumer, or the get.
     consumer: u64,
     session: u64,
-    /// How often it had come back before.
+    /// How often the message had been requeued before this delivery.
     returns: u32,
-    /// How it is being settled.
+    /// The settlement in flight, if any.
     settling: Option<Settlement>,
 }
 
@@ -101,8 +101,8 @@ impl Held {
 }
 
 impl Holds {
-    /// Messages came from a shard: they are held from now on, whatever was done with them before. One that is here as it was
-    /// handed out later stays so: its leader takes it back only like that.
+    /// Records messages from a shard as unsettled, whatever happened to them before. If a later delivery of a message
+    /// is recorded already, that one stays: the leader requeues the message only by that delivery.
     pub(super) fn hold(
         &mut self,
         (shard, queue): (u32, QueueId),
@@ -112,13 +112,13 @@ impl Holds {
     ) {
         let Self { queues, sessions, .. } = self;
         let held = queues.entry(queue).or_insert_with(|| Held::of(shard));
-        // Shards have rising numbers: the lower one is lost, with all that was held of it.
+        // Shard numbers increase, so the lower one is a lost shard, and its unsettled messages are lost with it.
         match shard.cmp(&held.shard) {
             Ordering::Less => return,
             Ordering::Equal => {}
             Ordering::Greater => *held = Held::of(shard),
         }
-        // What nobody takes is on its way back as it comes.
+        // Messages for a consumer that is gone count as being requeued from their arrival.
         let settling = (session == NOBODY).then_some(Settlement::Requeue);
         for Unsettled { message, returns } in messages.clone() {
             let new = Hold { consumer, session, returns, settling };
@@ -138,7 +138,7 @@ impl Holds {
         }
     }
 
-    /// A session is over. Returns what it holds and does not settle yet, by shard and queue.
+    /// Ends a session. Returns its unsettled messages that have no settlement in flight, by shard and queue.
     pub(super) fn end_session(&mut self, session: u64) -> Vec<(u32, QueueId, Vec<u64>)> {
         let mut taken: BTreeMap<QueueId, BTreeSet<u64>> = BTreeMap::new();
         for (queue, message) in self.sessions.remove(&session).unwrap_or_default().messages {
@@ -160,7 +160,8 @@ impl Holds {
         left
     }
 
-    /// These messages are being settled. Returns those that are held, as they are: [`Self::release`] takes these.
+    /// Marks `messages` as being settled. Returns the current deliveries of those that are held, to be passed to
+    /// [`Self::release`].
     pub(super) fn settling(&mut self, queue: QueueId, messages: &[u64], settlement: Settlement) -> Vec<Unsettled> {
         let Some(held) = self.queues.get_mut(&queue) else { return Vec::new() };
         let mut holdings = Vec::with_capacity(messages.len());
@@ -173,11 +174,11 @@ impl Holds {
         holdings
     }
 
-    /// These messages are settled. One that came again meanwhile is held anew, and stays so until its own settlement has
-    /// taken effect: a new leader would hand it out once more.
+    /// Releases settled messages. A message that was redelivered meanwhile stays held until its own settlement is
+    /// applied. Otherwise a new leader would deliver it once more.
     pub(super) fn release(&mut self, queue: QueueId, messages: &[Unsettled]) {
         let Some(held) = self.queues.get_mut(&queue) else { return };
-        // What is settled together is of one session.
+        // Messages that are settled together belong to one session.
         let mut session = NOBODY;
         for Unsettled { message, returns } in messages {
             let hold = held.messages.get(message);
@@ -199,7 +200,8 @@ impl Holds {
         }
     }
 
-    /// Lets go of the room that settling has left, where it is not in use again: a session may never be handed another message.
+    /// Frees the capacity that settlements have left, unless it is in use again. A session may never get another
+    /// delivery.
     pub(super) fn shrink(&mut self) {
         let Self { queues, sessions, roomy_queues, roomy_sessions } = self;
         for queue in std::mem::take(roomy_queues) {
@@ -214,7 +216,7 @@ impl Holds {
         }
     }
 
-    /// Which of these messages, of a shard and a queue and as they were handed to it, a session can still settle like this.
+    /// Returns the messages among the deliveries in `handed` to which the session can still apply `settlement`.
     pub(super) fn still_held(
         &self,
         session: u64,
@@ -225,8 +227,8 @@ impl Holds {
         if self.is_of_another_shard((shard, queue)) {
             return None;
         }
-        // What was taken back and came again, also for the same session, goes by that delivery, or is nobody's here by now: only
-        // that it is done is true all the same.
+        // A message that the leader took back belongs to its new delivery, even in the same session, or is no longer
+        // held here. Only an acknowledgement of the old delivery is still valid.
         let messages: Vec<u64> = if settlement == Settlement::Accept {
             handed.map(|holding| holding.message).collect()
         } else {
@@ -236,7 +238,7 @@ impl Holds {
         (!messages.is_empty()).then_some(messages)
     }
 
-    /// Which of these messages, of a shard and a queue, a session holds, by whichever delivery.
+    /// Returns those of `messages` that the session holds, by any delivery.
     pub(super) fn with_session(
         &self,
         session: u64,
@@ -248,29 +250,31 @@ impl Holds {
         (!own.is_empty()).then_some(own)
     }
 
-    /// Whether what is held of a queue came from another shard than this one: its numbers are those of other messages.
+    /// Whether the queue's unsettled messages came from a shard other than `shard`. The same numbers then mean
+    /// different messages.
     fn is_of_another_shard(&self, (shard, queue): (u32, QueueId)) -> bool {
         self.queues.get(&queue).is_some_and(|held| held.shard != shard)
     }
 
-    /// Whether a consumer holds a message as it was handed out, and does not settle it.
+    /// Whether a consumer holds exactly this delivery, with no settlement in flight.
     pub(super) fn is_with(&self, consumer: u64, queue: QueueId, holding: Unsettled) -> bool {
         let hold = self.queues.get(&queue).and_then(|held| held.messages.get(&holding.message));
         hold.is_some_and(|hold| hold.consumer == consumer && hold.returns == holding.returns && hold.settling.is_none())
     }
 
-    /// Whether a message is held that was taken back and handed out again since it was handed out like this.
+    /// Whether a later delivery of the message than `holding` is held.
     pub(super) fn came_again(&self, (shard, queue): (u32, QueueId), holding: Unsettled) -> bool {
         let held = self.queues.get(&queue).filter(|held| held.shard == shard);
         held.and_then(|held| held.messages.get(&holding.message)).is_some_and(|hold| hold.returns > holding.returns)
     }
 
-    /// How many messages are held of a shard.
+    /// Returns the number of unsettled messages from a shard.
     pub(super) fn count(&self, shard: u32) -> usize {
         self.queues.values().filter(|held| held.shard == shard).map(|held| held.messages.len()).sum()
     }
 
-    /// What is held of a shard. Each consumer's is in order, so that a part of it lies on few pages of the leader's tables.
+    /// Returns the unsettled messages from a shard. Each consumer's are sorted, so that a chunk touches few pages of
+    /// the leader's tables.
     pub(super) fn of_shard(&self, shard: u32) -> Vec<HeldBy> {
         let mut all = Vec::new();
         for (queue, held) in self.queues.iter().filter(|(_, held)| held.shard == shard) {

@@ -1,4 +1,4 @@
-//! This node's clients' side of the shards, wherever these are led.
+//! The client side of the shards: serves this node's clients, whichever node leads a shard.
 //!
 //! | file | what is in it |
 //! |---|---|

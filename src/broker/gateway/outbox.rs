@@ -1,10 +1,11 @@
 //! Requests to one shard, once and in order, whatever happens to its leader.
 //!
-//! Commands that come while enough requests are on their way gather into the next ones. A request is kept until it is known
-//! to have taken effect, and is sent again when the leader changes, or is silent for too long; the shard takes it once.
+//! Commands that arrive while the maximum number of requests is in flight are batched into the next requests. A request
+//! is kept until it is known to be applied. It is resent if the leader changes or is silent for too long; the shard
+//! deduplicates it.
 //!
-//! While nobody leads, much may gather. It goes in requests that are as small as any other, and whoever publishes waits
-//! before there is too much of it.
+//! Without a leader, a large backlog may build up. It is sent in requests of normal size, and backpressure stops
+//! publishers before it grows too large.
 
 use std::{
     collections::VecDeque,
@@ -24,32 +25,31 @@ use tokio::{
 
 use super::waiter::{Waiter, Waiters};
 
-/// Bytes of commands in a request; one command that is bigger has its own.
+/// The maximum bytes of commands in a request. A larger command gets a request of its own.
 const REQUEST_BYTES: usize = 1 << 20;
-/// Messages that a request settles, or little more: nobody else gets at the shard while it takes effect.
+/// The approximate maximum of messages that one request settles: the shard is locked while it applies the request.
 const REQUEST_SETTLES: usize = 50_000;
-/// Bytes of commands that have not taken effect, and of what is kept beside them, at which publishers wait.
+/// Publishers wait once unapplied commands and their waiters take this many bytes.
 const ENOUGH_BYTES: usize = 16 << 20;
-/// Segments that are smaller count as so many bytes: whole requests are to be on their way all the same.
+/// A smaller segment counts as this many bytes, so that full-size requests can still be in flight.
 const SMALLEST_SEGMENT: usize = 4 * REQUEST_BYTES;
-/// A leader that is silent for so long is sent everything again. What is known to be lost, with a link, is sent again at once.
+/// All requests are resent to a leader that is silent for this long. Those lost with a broken link are resent at once.
 const SILENCE: Duration = Duration::from_secs(1);
-/// It may be silent for a second more for each so many bytes that are on their way: it may have to send them to its
-/// mirrors over slow links.
+/// The leader gets one more second per this many bytes in flight: it may have to replicate them over slow links.
 const SLOW_LINK_BYTES: usize = 256 << 10;
 
-/// Sends a request to whoever leads a shard; it may be lost.
+/// Sends a request to a shard's leader. The request may be lost.
 pub(crate) trait Submit {
     fn submit(&self, shard: u32, request: Request);
 }
 
-/// What has not taken effect in all outboxes of a node. It is written whatever becomes of the disk, and what consumers settle comes
-/// behind it: so it is to fit into the one segment that the journal has allocated ahead.
+/// The unapplied commands in all outboxes of a node. They are written even if the disk fills up, and settlements queue
+/// behind them. So they must fit into the one segment that the journal has preallocated.
 pub(crate) struct Backlog {
     bytes: AtomicUsize,
     /// Bytes at which publishers wait.
     enough: usize,
-    /// Bytes that each outbox may have all the same: shards that nobody leads hold up no other.
+    /// Bytes that each outbox may hold regardless of the total, so that leaderless shards do not block the others.
     share: usize,
 }
 
@@ -65,38 +65,38 @@ pub(crate) struct Outbox {
     shard: u32,
     node: u64,
     state: Mutex<State>,
-    /// Bytes of commands that have not taken effect, and of what is kept beside them.
+    /// Bytes of unapplied commands and their waiters.
     bytes: AtomicUsize,
-    /// There may be less than enough of them again.
+    /// Notified when the outbox may have room again.
     room: Notify,
     all: Arc<Backlog>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The run that requests name: this one, or a later one than the shard knows of.
+    /// The run number in requests: this node's, or one above the latest that the shard knows.
     run: u64,
     gathered: CommandWriter,
     waiters: Waiters,
-    /// Behind these nothing else fits; they wait for their turn.
+    /// Full requests that wait to be sent.
     full: VecDeque<(Bytes, Waiters)>,
     last: u64,
     sent: VecDeque<Sent>,
-    /// The last request that the shard wanted after it was let go of.
+    /// The last request that the shard asked for after the outbox had dropped it.
     wanted_in_vain: Option<u64>,
-    /// The last request that was on its way when any was sent again.
+    /// The newest request that was in flight at the last resend.
     #[cfg(feature = "simulation")]
     repeated: u64,
 }
 
 impl State {
-    /// What is to be sent next, where there is anything.
+    /// Takes the next request to send, if any.
     fn next(&mut self) -> Option<(Bytes, Waiters)> {
         let gathered = |state: &mut Self| (state.gathered.take(), std::mem::take(&mut state.waiters));
         self.full.pop_front().or_else(|| (!self.gathered.is_empty()).then(|| gathered(self)))
     }
 
-    /// Who waits for the last of what has not taken effect, where there is anything.
+    /// Returns the waiters of the newest unapplied request, if any.
     fn last_waiters(&mut self) -> Option<&mut Vec<Waiter>> {
         if !self.gathered.is_empty() {
             return Some(&mut self.waiters.list);
@@ -114,7 +114,7 @@ struct Sent {
     waiters: Waiters,
     /// When its last copy was sent.
     at: Instant,
-    /// The same, or when the link was last seen to hold that up.
+    /// Like `at`, or the last time that the copy was seen delayed on the link.
     silent_since: Instant,
 }
 
@@ -132,10 +132,11 @@ impl Outbox {
         self.shard
     }
 
-    /// The shard is none any more: nothing takes effect. Returns who is to be told.
+    /// Drops all requests, as the shard no longer exists and none will be applied. Returns their waiters.
     pub(crate) fn give_up(&self) -> Vec<Waiter> {
         let mut state = self.state();
-        // What was routed before may still be put. It gets no number twice: an answer to an earlier request would confirm it.
+        // Messages routed earlier may still be pushed. They must not reuse a sequence number: an answer to the earlier
+        // request would confirm them.
         let anew = State { run: state.run, last: state.last, ..State::default() };
         let State { waiters, full, sent, .. } = std::mem::replace(&mut *state, anew);
         self.all.bytes.fetch_sub(self.bytes.swap(0, Ordering::Relaxed), Ordering::Relaxed);
@@ -144,7 +145,7 @@ impl Outbox {
         sent.chain(full.into_iter().flat_map(|(_, waiters)| waiters.list)).chain(waiters.list).collect()
     }
 
-    /// Puts commands, whose effect is told to the waiter.
+    /// Appends commands. `waiter` is notified of their outcome.
     pub(crate) fn push(&self, by: &impl Submit, waiter: Option<Waiter>, put: impl FnOnce(&mut CommandWriter)) {
         self.push_with(by, |commands| {
             put(commands);
@@ -152,7 +153,7 @@ impl Outbox {
         });
     }
 
-    /// The same, for any number of waiters, which may keep what the commands are written from.
+    /// Like `push`, but `put` returns any number of waiters, which may own the data that the commands are written from.
     pub(crate) fn push_with<W: IntoIterator<Item = Waiter>>(
         &self,
         by: &impl Submit,
@@ -173,8 +174,8 @@ impl Outbox {
         self.send_gathered(&mut state, by);
     }
 
-    /// Returns what is told when all that was put so far has taken effect; nothing where it has. No command is put for that, and
-    /// who has given up is forgotten: while nobody leads, clients ask again and again.
+    /// Returns a receiver that fires once all commands pushed so far are applied, or `None` if they are already. Adds
+    /// no command and drops abandoned waiters, because clients keep retrying while there is no leader.
     pub(crate) fn behind_all(&self) -> Option<oneshot::Receiver<()>> {
         let mut state = self.state();
         // Requests take effect in order.
@@ -185,16 +186,16 @@ impl Outbox {
         Some(told)
     }
 
-    /// More may be published.
+    /// Whether more may be published.
     pub(crate) fn has_room(&self) -> bool {
         let own = self.bytes.load(Ordering::Relaxed);
         own < self.all.share || (own < ENOUGH_BYTES && self.all.bytes.load(Ordering::Relaxed) < self.all.enough)
     }
 
-    /// Waits while too much of what was put has not taken effect.
+    /// Waits while the backlog of unapplied commands is too large.
     pub(crate) async fn until_room(&self) {
         loop {
-            // Before it is looked: it hears of what happens from here on.
+            // Subscribe before the check, so that no notification is missed.
             let room = self.room.notified();
             if self.has_room() {
                 return;
@@ -203,14 +204,14 @@ impl Outbox {
         }
     }
 
-    /// All that was put has taken effect.
+    /// Whether all commands have been applied.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state();
         state.sent.is_empty() && state.gathered.is_empty()
     }
 
-    /// A request of a run took effect: gives its commands, and who is to be told. What became of those before it is told of
-    /// each.
+    /// Removes an applied request of `run`, and returns its commands and waiters. Earlier requests each get their own
+    /// outcome.
     pub(crate) fn took_effect(&self, by: &impl Submit, run: u64, sequence: u64) -> Option<(Bytes, Vec<Waiter>)> {
         let mut state = self.state();
         let at = state.sent.iter().position(|sent| sent.sequence == sequence).filter(|_| state.run == run)?;
@@ -224,7 +225,7 @@ impl Outbox {
         Some((commands, waiters.list))
     }
 
-    /// Sends what is on its way again, from this request on.
+    /// Resends the requests in flight, starting at sequence number `from`.
     pub(crate) fn send_again(&self, by: &impl Submit, from: u64) {
         self.send_copies(&mut self.state(), by, |sent| sent.sequence >= from);
     }
@@ -242,8 +243,9 @@ impl Outbox {
         }
     }
 
-    /// The shard wants this request first: it is sent again, with those behind it. Where it was let go of, the answer is late, or
-    /// the shard has gone back and answers every copy so: they are sent again once, and then only after silence.
+    /// Resends request `sequence`, which the shard expects next, and all later ones. If that request was dropped
+    /// already, either the answer is stale, or the shard has rolled back and answers every copy this way. The requests
+    /// are then resent once, and after that only on timeout.
     pub(crate) fn wanted(&self, by: &impl Submit, sequence: u64) {
         let mut state = self.state();
         let is_here = state.sent.iter().any(|sent| sent.sequence == sequence);
@@ -254,11 +256,11 @@ impl Outbox {
         self.send_again(by, sequence);
     }
 
-    /// The shard takes nothing of this run, as it knows of a later one: what is on its way is sent again by one that is later
-    /// still.
+    /// Resends the requests in flight under a run above `known`. The shard rejects `run` because it knows that later
+    /// one.
     pub(crate) fn begin_anew(&self, by: &impl Submit, run: u64, known: u64) {
         let mut state = self.state();
-        // Others of its requests were answered so as well.
+        // Another request of that run got the same answer first.
         if state.run != run {
             return;
         }
@@ -270,7 +272,7 @@ impl Outbox {
         self.send_again(by, 0);
     }
 
-    /// Returns the results of a request; without its refusals where it was sent again, and that is the flaw.
+    /// Returns the results of a request. With the simulated flaw set, a resent request loses its refusals.
     #[cfg(feature = "simulation")]
     pub(crate) fn results_with_flaw(
         &self,
@@ -283,16 +285,16 @@ impl Outbox {
         results
     }
 
-    /// Bytes of commands that are on their way.
+    /// Returns the bytes of commands in flight.
     pub(crate) fn under_way(&self) -> usize {
         self.state().sent.iter().map(|sent| sent.commands.len()).sum()
     }
 
-    /// Sends what is on its way again where nothing was heard for too long, while so many bytes are on their way in all. To be
-    /// called a few times a second.
+    /// Resends the requests in flight if the leader has been silent for too long. The timeout grows with `under_way`,
+    /// the total bytes in flight. Call this a few times a second.
     ///
-    /// `is_held_up` says whether the link to the leader still carries what was sent at a time. That is not sent again, and the
-    /// leader is not silent about what it has yet to get.
+    /// `is_held_up` says whether data sent at a given time is still on the link to the leader. Such a request is not
+    /// resent, and the time until it arrives does not count as silence.
     pub(crate) fn nudge(&self, by: &impl Submit, under_way: usize, is_held_up: impl Fn(Instant) -> bool) {
         let patience = SILENCE + Duration::from_secs((under_way / SLOW_LINK_BYTES) as u64);
         let mut state = self.state();

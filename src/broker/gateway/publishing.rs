@@ -1,4 +1,4 @@
-//! Messages on their way into queues, and those whose queues were deleted before they came there.
+//! Publishes messages into queues, and reroutes those whose queues were deleted before they arrived.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -18,8 +18,9 @@ const SHARING_A_BODY: usize = 1024;
 const LOOKUPS_AT_ONCE: usize = 128;
 
 impl ShardClient {
-    /// Puts a message into its destinations, of which there is at least one. The partition that its publisher named is kept, as it
-    /// may be routed anew. It is refused only where its time to live needs a level that the cluster cannot get now.
+    /// Puts a message into its destinations, of which there is at least one. Keeps the partition that its publisher
+    /// named, as the message may be rerouted. Fails only if its time to live needs a level that the cluster cannot
+    /// reach now.
     pub(crate) async fn put_message(
         &self,
         (message, partition): (&Message, Option<u32>),
@@ -57,8 +58,9 @@ impl ShardClient {
             .unwrap_or(false)
     }
 
-    /// Puts one body into each shard. Logs get their own, and so do all queues below level 9. The caller has waited for the room of
-    /// the first; each other one waits here, or a large message for many queues would take all memory.
+    /// Puts one body into each shard. Logs get their own, and so do all queues below level 9. The caller has waited for
+    /// outbox room for the first copy. Each further copy waits here, or a large message for many queues would take all
+    /// memory.
     async fn put_copies(&self, message: &Message, to: &Destinations, several: &Arc<Several>) {
         let may_share = self.catalogue.has_queue_rules();
         let mut alone = Vec::with_capacity(if may_share { 0 } else { to.queues.len() });
@@ -109,14 +111,14 @@ impl ShardClient {
         });
     }
 
-    /// Messages whose queues were deleted before they came there go where they are to go by now.
+    /// Reroutes messages whose queues were deleted before they arrived.
     pub(super) fn publish_anew(self: &Arc<Self>, missed: Vec<Missed>) {
         if missed.is_empty() {
             return;
         }
         let this = self.clone();
         self.local.spawn(async move {
-            // Where that is not to be learnt, nobody is told that they are stored.
+            // If the current routes cannot be learnt, the messages are not confirmed.
             let knows = this.catalogue.catch_up().await.is_ok();
             for Missed { several, gone, message } in missed {
                 let instead = if knows { this.destinations_now(&several, &gone, &message).await } else { None };
@@ -125,7 +127,7 @@ impl ShardClient {
                     refuse(gone.into_iter().map(waiter).collect(), this.consumers());
                     continue;
                 };
-                // The first copy has the room of the one that missed its queue.
+                // The first copy uses the outbox room of the copy that missed its queue.
                 let instead = Destinations { queues: several.goes_to(queues), delayed: several.goes_to(delayed) };
                 this.put_copies(&message, &instead, &several).await;
                 complete(gone.into_iter().map(waiter).collect(), Confirmation::Rejected, this.consumers());
@@ -133,15 +135,15 @@ impl ShardClient {
         });
     }
 
-    /// Returns where a message goes now that some queues are gone; nothing where it is refused. It is in one partition at most,
-    /// and in no other than the one that it names.
+    /// Returns where a message goes now that some queues are gone, or `None` if it is refused. It ends up in at most
+    /// one partition, and never in another than the one that it names.
     async fn destinations_now(
         &self,
         several: &Several,
         gone: &HashSet<QueueId>,
         message: &Message,
     ) -> Option<Destinations> {
-        // Its partition, where it had one that is gone and names none, is that of its key.
+        // If its partition is gone and it names none, its key selects the partition.
         let (key, turn, went_to) = (message.routing_key.as_str(), AtomicU32::new(0), several.went_to_beside(gone));
         let (host, exchange) = (several.publisher.virtual_host.as_str(), message.exchange.as_str());
         let routing = self.catalogue.read(|catalogue| {
@@ -156,7 +158,7 @@ impl ShardClient {
             Routing::Plain(Routed::To(queues)) => {
                 Some(Destinations { queues: find_queues(queues, key).await?, delayed: Vec::new() })
             }
-            // As it would be refused if it came now.
+            // A new publish would be refused too.
             Routing::Plain(Routed::NoPartition { .. }) => None,
             Routing::Plain(Routed::NoExchange | Routed::Internal) => Some(Destinations::default()),
             Routing::Walk(mut walk) => {

@@ -9,15 +9,15 @@ use crate::{
     refusal::unavailable,
 };
 
-/// The numbers that the first call of a purge names: it is not known yet which message is the last.
+/// The range of message numbers in the first call of a purge, when the last message is not known yet.
 pub(crate) const OPEN: (u64, u64) = (0, u64::MAX);
-/// Why a purge is refused. A leader that waits for a node answers as one that does not lead.
+/// Why a purge is refused. A leader that waits for a node's resync gives the same answer as a non-leader.
 pub(crate) const NOT_NOW: &str = "the queue has no leader, or that waits to hear what consumers at another broker hold; see that a \
                        majority of its brokers run, and try again";
 
 impl ShardClient {
-    /// Removes what is ready in a queue now; gives how many messages that were. Its leader is asked for the rest again and again,
-    /// as long as it gets further and this is waited for.
+    /// Removes the messages that are ready in a queue now, and returns their count. Keeps asking the leader for the
+    /// rest, as long as it makes progress and the caller waits.
     pub(crate) async fn purge(&self, queue: &QueueLocation) -> Result<u64, Refusal> {
         let (mut purged, mut numbers) = (0, Some(OPEN));
         while numbers.is_some() {

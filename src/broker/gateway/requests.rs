@@ -16,13 +16,14 @@ use crate::{
 };
 
 impl ShardClient {
-    /// Asks whoever leads a shard, and again where that changes.
+    /// Calls a shard's leader, and retries if the leader changes.
     pub(super) async fn ask_leader(&self, shard: u32, call: &Call) -> Result<Reply, Refusal> {
         let bytes = encode(call);
         self.ask_leader_or_again(shard, ATTEMPT, |_| bytes.clone()).await
     }
 
-    /// The same, where the question differs when it is asked again. An answer that is on its way may take `longest`.
+    /// Like `ask_leader`, but `call` builds each request and is told whether it is a retry. An answer in transit may
+    /// take `longest`.
     pub(super) async fn ask_leader_or_again(
         &self,
         shard: u32,
@@ -41,12 +42,12 @@ impl ShardClient {
             if Instant::now() >= until {
                 return Err(unavailable("the queue has no leader; wait until a majority of its brokers run"));
             }
-            // A leader may also be there and not ready: so not only its change is waited for.
+            // A leader may exist and not be ready yet, so retry after a pause even without a change.
             let _ = timeout_at(Instant::now() + PAUSE, changes.changed()).await;
         }
     }
 
-    /// Asks the leader about a queue, which must be there.
+    /// Calls the leader about a queue. Fails if the queue is gone.
     pub(crate) async fn ask_about(&self, queue: &QueueLocation, call: &Call) -> Result<Reply, Refusal> {
         match self.ask_leader(queue.shard, call).await? {
             Reply::Gone => Err(queue.not_found()),
@@ -60,7 +61,8 @@ impl ShardClient {
         self.ask_leader(shard, &Call::AwaitDeadLetters { shard, queue }).await.map(drop)
     }
 
-    /// Counts queues of one shard, as its leader has them; `for_client`, only while it has not paused. One that is gone is empty.
+    /// Returns the leader's counts for queues of one shard. With `for_client`, a paused leader does not answer. A
+    /// deleted queue counts as empty.
     pub(crate) async fn count(
         &self,
         shard: u32,
@@ -74,7 +76,7 @@ impl ShardClient {
         }
     }
 
-    /// Counts a queue for a client; it must be there.
+    /// Returns a queue's counts for a client. Fails if the queue is gone.
     pub(crate) async fn count_queue(&self, queue: &QueueLocation) -> Result<QueueCounts, Refusal> {
         let call = Call::Count { shard: queue.shard, queues: vec![queue.id.get()], for_client: true };
         match self.ask_about(queue, &call).await? {

@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 use super::{ShardClient, Waiter, refuse};
 
 impl ShardClient {
-    /// Puts commands into a shard. The receiver gets the results of their whole request, which may have commands of others too.
-    /// It waits for as long as the shard has no leader, and fails where the shard is given up.
+    /// Puts commands into a shard. The receiver gets the results of their whole request, which may include other
+    /// callers' commands. It waits for as long as the shard has no leader, and fails if the shard is given up.
     pub(crate) fn put_for_results(
         &self,
         shard: u32,
@@ -58,7 +58,7 @@ fn split_refused(waiters: Vec<Waiter>, results: &Arc<[CommandResult]>, gone: &[Q
     let (mut refused, mut others) = (Vec::new(), Vec::new());
     for waiter in waiters {
         match waiter {
-            // Whoever waited may have given up.
+            // The receiver may have been dropped.
             Waiter::Results(tell) => drop(tell.send(results.clone())),
             Waiter::Published { queue, .. } | Waiter::PublishedToOneOf { queue, .. } if is_next_refused(queue) => {
                 refused.push(waiter);

@@ -8,7 +8,7 @@ use super::{Outbox, ShardClient};
 use crate::link::Notice;
 
 impl ShardClient {
-    /// A shard's leader is this one.
+    /// Handles the news that `leader` leads a shard in `term`.
     pub(crate) fn on_leader(&self, shard: u32, term: u64, leader: NodeId) {
         let new = self.peers.leaders.learn(shard, term, leader);
         if self.peers.leaders.of(shard) != Some(leader) {
@@ -17,7 +17,7 @@ impl ShardClient {
         let epoch = self.peers.leaders.other(leader, |other| other.told);
         let tell = || {
             if self.consumers().have_much_to_tell(shard) {
-                // It waits for longer, once it has heard something.
+                // The leader waits longer for a node that has begun to report.
                 self.peers.notify(leader, Notice::Holds { shard, term, held: Vec::new() });
             }
             let Some(mut claims) = self.consumers().claims(shard, term, epoch) else { return };
@@ -30,7 +30,7 @@ impl ShardClient {
             }
             self.peers.notify(leader, Notice::Claims { shard, term, claims });
         };
-        // Mostly it was told, and nobody who settles or takes something is to wait for that.
+        // Usually the leader has the report already, and settlements and credit should not wait for the lock then.
         if self.consumers().told(shard) < Some((term, epoch)) {
             self.telling.of_all(tell);
         }
@@ -39,14 +39,14 @@ impl ShardClient {
         }
     }
 
-    /// What a leader was sent may not have come there, or its answer not here.
+    /// Resends all requests in flight to `leader`, as they or their answers may have been lost.
     pub(crate) fn send_again_to(&self, leader: NodeId) {
         let led =
             self.all_outboxes().into_iter().filter(|outbox| self.peers.leaders.of(outbox.shard()) == Some(leader));
         led.for_each(|outbox| outbox.send_again(self, 0));
     }
 
-    /// Sends again what leaders have not answered for too long. What goes to other nodes may all be on its way over one link.
+    /// Resends requests that leaders have not answered for too long. All requests to other nodes may share one link.
     pub(crate) fn nudge_leaders(&self) {
         let is_led_here = |outbox: &Arc<Outbox>| self.peers.leaders.of(outbox.shard()) == Some(self.local.id());
         let (here, elsewhere): (Vec<_>, Vec<_>) = self.outboxes_within_reach().into_iter().partition(is_led_here);
@@ -58,7 +58,8 @@ impl ShardClient {
         }
     }
 
-    /// The outboxes whose leaders are reached. Nothing of the others is on a link: it is sent when they get a leader, or a link.
+    /// Returns the outboxes whose leaders are reachable. The others have nothing on a link, and send once they get a
+    /// leader or a link.
     fn outboxes_within_reach(&self) -> Vec<Arc<Outbox>> {
         let mut outboxes = self.all_outboxes();
         outboxes

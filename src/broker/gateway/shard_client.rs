@@ -28,7 +28,7 @@ use crate::{
     timeouts::PATIENCE,
 };
 
-/// The part of a node's memory for the windows of consumers: one of so many.
+/// Consumer windows get `1 / FOR_WINDOWS` of a node's memory.
 const FOR_WINDOWS: u64 = 8;
 
 /// Sends requests to any shard, wherever it is led, and takes its outcomes and deliveries.
@@ -43,7 +43,7 @@ pub(crate) struct ShardClient {
     pub(super) recent_checks: RecentChecks,
     pub(crate) all_put_off: AllPutOff,
     pub(crate) telling: Telling,
-    /// Why publishers wait, where they do.
+    /// Why publishers are blocked, if they are.
     pub(crate) blocked: watch::Sender<Option<String>>,
 }
 
@@ -96,7 +96,7 @@ impl ShardClient {
         in_time(told).await
     }
 
-    /// What became of requests of a run of this node.
+    /// Handles the outcomes of requests that this node sent in `run`.
     pub(crate) fn on_outcomes(self: &Arc<Self>, shard: u32, run: u64, outcomes: Vec<(u64, Outcome)>) {
         let outbox = self.outbox(shard);
         for (sequence, outcome) in outcomes {
@@ -125,7 +125,7 @@ impl ShardClient {
         }
     }
 
-    /// Makes queues in their shard with their attributes, and waits until they are there.
+    /// Creates queues in their shard with their attributes, and waits until they exist.
     pub(crate) async fn create_in_shard(&self, shard: u32, queues: &[QueueId]) -> Result<(), Refusal> {
         for queue in queues {
             self.configure_first(*queue, shard);
@@ -133,8 +133,8 @@ impl ShardClient {
         self.put_and_wait(shard, |commands| queues.iter().for_each(|queue| commands.create(*queue))).await
     }
 
-    /// Puts commands into a shard, and waits until they have taken effect. They stay on their way where this is refused: who
-    /// may come with the same again and again calls [`Self::until_taken_effect`] first.
+    /// Puts commands into a shard, and waits until they are applied. They stay in the outbox if this fails, so a caller
+    /// that may keep retrying the same commands calls [`Self::until_taken_effect`] first.
     pub(crate) async fn put_and_wait(&self, shard: u32, put: impl FnOnce(&mut CommandWriter)) -> Result<(), Refusal> {
         let (waiter, told) = done();
         self.put(shard, Some(waiter), put);
@@ -149,7 +149,7 @@ impl ShardClient {
     }
 }
 
-/// Waits to be told that a request has taken effect, for as long as a leader is waited for.
+/// Waits until a request is applied, at most as long as a request waits for a leader.
 async fn in_time(told: oneshot::Receiver<()>) -> Result<(), Refusal> {
     match timeout(PATIENCE, told).await {
         Ok(Ok(())) => Ok(()),

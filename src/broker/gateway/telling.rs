@@ -1,21 +1,22 @@
-//! The order in which leaders hear of this node's consumers.
+//! Orders the reports about this node's consumers to leaders.
 
 use std::sync::{PoisonError, RwLock};
 
-/// What a leader is to know of all consumers is reckoned first and told then. What it is told of a single one is reckoned
-/// before both or after both. Else it could hear first that deliveries were passed on, and then that they are under way: it
-/// would take them to be so for ever, and the consumer would get less, or nothing any more. So it is with what is given back.
+/// A resync report is first built and then sent. An update about a single consumer must come before both steps or after
+/// both. Otherwise the leader could first get credit for deliveries, and then a report that they are in flight. It
+/// would count them as in flight for ever, and the consumer would get fewer messages or none. The same applies to
+/// requeues.
 #[derive(Debug, Default)]
 pub(crate) struct Telling(RwLock<()>);
 
 impl Telling {
-    /// Reckons and tells what there is of all consumers.
+    /// Runs `tell`, which builds and sends a report of all consumers, under the exclusive lock.
     pub(crate) fn of_all<T>(&self, tell: impl FnOnce() -> T) -> T {
         let _alone = self.0.write().unwrap_or_else(PoisonError::into_inner);
         tell()
     }
 
-    /// Reckons and tells what is new of one consumer, or of some.
+    /// Runs `tell`, which builds and sends an update about one or a few consumers, under the shared lock.
     pub(crate) fn of_one<T>(&self, tell: impl FnOnce() -> T) -> T {
         let _beside_others = self.0.read().unwrap_or_else(PoisonError::into_inner);
         tell()

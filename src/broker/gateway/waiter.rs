@@ -1,4 +1,4 @@
-//! Who is told when a request has taken effect.
+//! The waiters that are notified when a request has been applied.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -16,16 +16,17 @@ use tokio::sync::{Semaphore, oneshot};
 use super::Consumers;
 use crate::counters::Count;
 
-/// Bytes of a [`Publisher`] and what it points to, which a publish that waits keeps of a session that has ended.
+/// Bytes of a [`Publisher`] and what it points to. A pending publish keeps them alive after its session has ended.
 const PUBLISHER_BYTES: usize = 150;
 
-/// One session's publishing: where its confirms go, and how much it may have under way.
+/// One session's publishing state: where its confirms go, and how much it may have in flight.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) virtual_host: VirtualHostName,
-    /// They go with the session: a publish outlasts it for as long as its shard has no leader, and would keep 2 KiB of them.
+    /// Weak, because a publish outlives its session while its shard has no leader, and would keep 2 KiB of the channel
+    /// alive.
     pub(crate) events: Weak<EventSender>,
-    /// Bytes that may still be put under way.
+    /// Bytes that the session may still put in flight.
     pub(crate) room: Semaphore,
 }
 
@@ -34,13 +35,13 @@ pub(crate) struct Publisher {
 pub(crate) struct Several {
     /// Queues that it went to.
     queues: Mutex<Vec<QueueId>>,
-    /// How many these are, to be read without the lock.
+    /// The length of `queues`, readable without the lock.
     listed: AtomicUsize,
-    /// Of how many it is not known yet whether they have it.
+    /// The number of queues whose outcome is still unknown.
     left: AtomicUsize,
-    /// One of them has it.
+    /// At least one queue has stored the message.
     kept: AtomicBool,
-    /// One that is there still never gets it: it is not confirmed, whichever others have it.
+    /// A queue that still exists will never get the message, so it is not confirmed even if others have it.
     refused: AtomicBool,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) tag: Option<Tag>,
@@ -49,32 +50,33 @@ pub(crate) struct Several {
     pub(crate) partition: Option<u32>,
 }
 
-/// Who is told.
+/// A party that waits for the outcome of a request.
 #[derive(Debug)]
 pub(crate) enum Waiter {
-    /// A publisher: its message is in its only queue.
+    /// A publish to a single queue.
     Published { queue: QueueId, publisher: Arc<Publisher>, tag: Option<Tag>, room: u32, partition: Option<u32> },
-    /// A publisher: its message is in one of its queues. What all copies share counts with the first in each shard: any of
-    /// these may be the one that keeps it for long.
+    /// A publish to one of several queues. The memory that all copies share is charged to the first copy in each shard,
+    /// as any shard may be the one that keeps it for long.
     PublishedToOneOf { queue: QueueId, several: Arc<Several>, is_first: bool },
-    /// Whoever settled: these messages are settled, and no longer held as they were then.
+    /// A settlement. Once it is applied, these deliveries are released.
     Settled { queue: QueueId, messages: Vec<Unsettled> },
-    /// Whoever waits for it.
+    /// A caller that waits until the request is applied.
     Done(oneshot::Sender<()>),
-    /// Whoever waits for the results of the request.
+    /// A caller that waits for the results of the request.
     Results(oneshot::Sender<Arc<[CommandResult]>>),
 }
 
-/// Who waits for one request.
+/// The waiters of one request.
 #[derive(Default)]
 pub(super) struct Waiters {
     pub(super) list: Vec<Waiter>,
-    /// What publishes among them keep in memory. Others do not count: they do not wait for room.
+    /// The memory that the publishes among them use. Other waiters do not count, as backpressure does not apply to
+    /// them.
     pub(super) bytes: usize,
 }
 
 impl Waiters {
-    /// One more waits. Gives the bytes that are kept for that.
+    /// Adds a waiter, and returns the bytes charged for it.
     pub(super) fn push(&mut self, waiter: Waiter) -> usize {
         let bytes = match &waiter {
             Waiter::Published { publisher, .. } => match self.list.last() {
@@ -104,19 +106,19 @@ impl Several {
         Self { queues: Mutex::new(queues), listed, left, kept, refused, publisher, tag, room, partition }
     }
 
-    /// Who waits for its copy for a queue in a shard, which is put behind those for the queues `before`.
+    /// Returns the waiter for the copy for `queue`, which is put after the copies for the queues in `before`.
     pub(crate) fn waiter(self: &Arc<Self>, (queue, shard): (QueueId, u32), before: &[(QueueId, u32)]) -> Waiter {
-        // From behind: so all copies for a shard together look at each queue once at most.
+        // Searching backwards, all copies for a shard together visit each queue at most once.
         let is_first = before.iter().rev().all(|(_, other)| *other != shard);
         Waiter::PublishedToOneOf { queue, several: self.clone(), is_first }
     }
 
-    /// What it keeps in memory until the last of its queues has the message.
+    /// Returns the memory that this uses until the last queue has the message.
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.listed.load(Ordering::Relaxed) * size_of::<QueueId>() + PUBLISHER_BYTES
     }
 
-    /// Of these queues, those that it did not go to before: it does now.
+    /// Adds `queues` to the message's destinations, and returns those that are new.
     pub(crate) fn goes_to(&self, mut queues: Vec<(QueueId, u32)>) -> Vec<(QueueId, u32)> {
         let mut known = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let before: HashSet<QueueId> = known.iter().copied().collect();
@@ -127,13 +129,13 @@ impl Several {
         queues
     }
 
-    /// The queues that it went to, but for those that are gone.
+    /// Returns the message's queues, except those in `gone`.
     pub(crate) fn went_to_beside(&self, gone: &HashSet<QueueId>) -> HashSet<QueueId> {
         let known = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         known.iter().copied().filter(|queue| !gone.contains(queue)).collect()
     }
 
-    /// One of its queues has the message, or never will. Returns what became of it once that is known of all.
+    /// Records the outcome for one queue. Returns the message's overall outcome once all are known.
     fn decided(&self, outcome: Confirmation) -> Option<Confirmation> {
         if outcome == Confirmation::Stored {
             self.kept.store(true, Ordering::Relaxed);
@@ -146,20 +148,20 @@ impl Several {
     }
 }
 
-/// A message that came too late for some of its queues, and who waits for it.
+/// A message that arrived after some of its queues were deleted, with its pending confirm.
 pub(crate) struct Missed {
     pub(crate) several: Arc<Several>,
     pub(crate) gone: HashSet<QueueId>,
     pub(crate) message: Message,
 }
 
-/// Parts those who wait for a request by whether their messages were for queues that are gone; gives the others too. A message
-/// is there once, however many queues it missed: those of many clients go together.
+/// Splits a request's waiters into the messages whose queues are gone, and the other waiters. Each message is listed
+/// once, however many queues it missed: the queues of many clients can be deleted together.
 pub(crate) fn missed(waiters: Vec<Waiter>, commands: Bytes, gone: &[QueueId]) -> (Vec<Missed>, Vec<Waiter>) {
     let request = OpenedEntry::of_request(commands);
     let gone: HashSet<QueueId> = gone.iter().copied().collect();
     let mut ordinals: HashMap<QueueId, u32> = HashMap::new();
-    // Where each message is, by the address of who waits for it.
+    // The index of each message in `missed`, by the address of its `Several`.
     let mut places: HashMap<usize, usize> = HashMap::new();
     let (mut missed, mut others): (Vec<Missed>, Vec<Waiter>) = (Vec::new(), Vec::new());
     for waiter in waiters {
@@ -173,7 +175,7 @@ pub(crate) fn missed(waiters: Vec<Waiter>, commands: Bytes, gone: &[QueueId]) ->
                 continue;
             }
         };
-        // Who waits for messages of a queue does so in their order.
+        // A queue's waiters are in the same order as its messages.
         let ordinal = ordinals.entry(queue).or_default();
         let message = request.message(queue, *ordinal);
         *ordinal += 1;
@@ -196,13 +198,13 @@ pub(crate) fn missed(waiters: Vec<Waiter>, commands: Bytes, gone: &[QueueId]) ->
 /// Confirms of one channel that go out together.
 type Gathered = (Arc<Publisher>, u16, Vec<(u64, Confirmation)>);
 
-/// Tells all of them that this came of their requests; confirms of one channel go out together.
+/// Notifies `waiters` of `outcome`. Confirms for one channel are sent together.
 pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &Consumers) {
     let mut confirms: Option<Gathered> = None;
     let flush = |confirms: &mut Option<Gathered>| {
         if let Some((publisher, channel, confirms)) = confirms.take() {
             let stored = confirms.iter().filter(|(_, outcome)| *outcome == Confirmation::Stored).count();
-            // Before it is told: who has heard of it finds it counted.
+            // Count first, so that a client that has its confirm finds it counted.
             consumers.counters().add(Count::Confirmed, stored as u64);
             // The session may be gone.
             if let Some(events) = publisher.events.upgrade() {
@@ -221,7 +223,7 @@ pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &
                 consumers.release(queue, &messages);
                 continue;
             }
-            // Where the request has any results, it has got them already.
+            // If the request had any results, the waiter would have received them already.
             Waiter::Results(tell) => {
                 if outcome == Confirmation::Stored {
                     let _ = tell.send(Arc::from([]));
@@ -230,7 +232,7 @@ pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &
             }
             Waiter::Done(tell) => {
                 if outcome == Confirmation::Stored {
-                    // Whoever waited may have given up.
+                    // The receiver may have been dropped.
                     let _ = tell.send(());
                 }
                 continue;
@@ -251,7 +253,8 @@ pub(crate) fn complete(waiters: Vec<Waiter>, outcome: Confirmation, consumers: &
     flush(&mut confirms);
 }
 
-/// Tells all of them that what they wait for never takes effect, though their queues are there, or others may be in their place.
+/// Notifies `waiters` that their commands will never take effect, although their queues exist or may have been
+/// replaced.
 pub(crate) fn refuse(waiters: Vec<Waiter>, consumers: &Consumers) {
     for waiter in &waiters {
         if let Waiter::PublishedToOneOf { several, .. } = waiter {
@@ -261,7 +264,7 @@ pub(crate) fn refuse(waiters: Vec<Waiter>, consumers: &Consumers) {
     complete(waiters, Confirmation::Rejected, consumers);
 }
 
-/// Waits for what is told when a request took effect.
+/// Returns a waiter, and a receiver that fires when its request is applied.
 pub(crate) fn done() -> (Waiter, oneshot::Receiver<()>) {
     let (tell, told) = oneshot::channel();
     (Waiter::Done(tell), told)

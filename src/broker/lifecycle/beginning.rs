@@ -1,5 +1,6 @@
-//! A shard of which a first voter was replaced before it was noted to have begun. It may have all the same, and, led by an
-//! earlier version, have confirmed something: begun once more, by other voters, it would have two histories.
+//! Handles a shard whose initial voter was replaced before the shard was marked `begun`. It may have begun anyway and,
+//! under a leader of an earlier version, confirmed something. Initializing it again with other voters would give it two
+//! histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,20 +10,21 @@ use futures::future::join_all;
 use super::{Lifecycle, Remains};
 use crate::majority::is_majority;
 
-/// Whether a shard that was made with these voters is new, by what those say that would begin it now; `None` where too few do.
+/// Whether a shard that was created with the voters `made_with` is still new, according to the nodes that would
+/// initialize it now. Returns `None` if too few have answered.
 fn is_new(made_with: &BTreeSet<NodeId>, said: &BTreeMap<NodeId, Option<Remains>>) -> Option<bool> {
     if said.values().flatten().any(|remains| remains.last.1 > 0) {
         return Some(false);
     }
     let has_nothing = |node: &NodeId| matches!(said.get(node), Some(Some(remains)) if !remains.is_closed());
-    // Each majority that may have confirmed something has one of these.
+    // Every quorum that may have confirmed something includes one of these nodes.
     let are_enough = is_majority(made_with.iter().filter(|node| has_nothing(node)).count(), made_with.len());
     (are_enough || said.keys().all(has_nothing)).then_some(true)
 }
 
 impl Lifecycle {
-    /// Whether these voters may begin a shard; `None` where that is not known yet. Who does not answer is added to `silent`, and
-    /// those are not asked.
+    /// Whether `voters` may initialize `shard`; `None` if that is not known yet. Skips the nodes in `silent`, and adds
+    /// those that do not answer.
     pub(super) async fn may_begin(
         &self,
         shard: u32,

@@ -13,10 +13,10 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// The most bytes of each list of sentences about a restore. They are in all that a node says of itself, for good, and the
-/// operator reads no more than 256 KiB of that.
+/// The maximum bytes of each list of sentences about a restore. The lists stay in every status of a node forever, and
+/// the operator reads at most 256 KiB of a status.
 const MOST_TOLD_BYTES: usize = 64 << 10;
-/// The most bytes of a sentence in a list that has more than that.
+/// The maximum bytes of one sentence in an oversized list.
 const MOST_SENTENCE_BYTES: usize = 2 << 10;
 
 /// A cluster, as one of its nodes sees it.
@@ -34,28 +34,28 @@ pub struct ClusterView {
     pub messages: u64,
     /// Queues in all virtual hosts.
     pub queues: u64,
-    /// Its level: what came with a higher one is not used yet, as not every broker knows it.
+    /// Its level. Features of higher levels are not used yet, because not every broker supports them.
     pub level: u32,
-    /// Mirrors of a queue that says nothing of it.
+    /// The number of mirrors of a queue that does not specify one.
     pub default_mirrors: u8,
-    /// Which user that may do everything this node has, with which password; empty unless there is just one.
+    /// Identifies the superuser and its password on this node; empty unless there is exactly one superuser.
     pub user_stamp: String,
 }
 
-/// How far a cluster is that begins with what another one had.
+/// The progress of a cluster's restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestorationView {
     /// The folder of the archive.
     pub folder: String,
-    /// What of it, in words.
+    /// A description of the restore target.
     pub what: String,
-    /// Shards that there are to restore.
+    /// The total number of shards to restore.
     pub shards: u32,
-    /// Those that are not there yet.
+    /// Shards that are not restored yet.
     pub left: u32,
-    /// Why some are not, or what is left out of them, a sentence each.
+    /// Why shards are not restored yet, or what they omit, a sentence each.
     pub problems: Vec<String>,
-    /// What was left out, and behind it what is past its retention, a sentence each.
+    /// What was omitted, followed by what is past its retention, a sentence each.
     pub missing: Vec<String>,
 }
 
@@ -63,11 +63,11 @@ impl RestorationView {
     pub(crate) fn of(catalogue: &Catalogue) -> Option<Self> {
         let restoration = catalogue.restoration.as_ref()?;
         let left = restoration.left.keys().filter(|shard| !catalogue.waits_for_the_rest(**shard)).count();
-        // Until the catalogue has noted the last one, no client is let in.
+        // No client is admitted until the catalogue has recorded the last shard.
         let left = left.max(usize::from(catalogue.is_restoring()));
         let (mut problems, mut missing) = (Vec::new(), restoration.missing.clone());
         for (shard, problem) in &restoration.problems {
-            // Nothing holds up one that has had a leader: that is what it has gone on without.
+            // A shard that has had a leader is not blocked, so its problem describes omitted data.
             let has_begun = catalogue.records.shards.get(shard).is_some_and(|record| record.begun);
             if has_begun || is_only_overdue(problem) {
                 missing.push(problem.clone());
@@ -75,7 +75,7 @@ impl RestorationView {
                 problems.push(format!("shard {shard}: {problem}"));
             }
         }
-        // What is lost comes first: the operator shows only so many.
+        // List losses first, because the operator shows only a limited number.
         missing.sort_by_key(|sentence| is_only_overdue(sentence));
         Some(Self {
             folder: restoration.cluster.clone(),
@@ -88,7 +88,8 @@ impl RestorationView {
     }
 }
 
-/// These sentences; where they are too much, the first ones, long ones without their middle, and how many more there are.
+/// Returns `sentences` if they fit. Otherwise returns the first ones, with the middle cut out of long ones, and a count
+/// of the rest.
 fn shortened(sentences: Vec<String>) -> Vec<String> {
     if sentences.iter().map(String::len).sum::<usize>() <= MOST_TOLD_BYTES {
         return sentences;
@@ -96,7 +97,7 @@ fn shortened(sentences: Vec<String>) -> Vec<String> {
     let (all, mut bytes, mut told) = (sentences.len(), 0, Vec::new());
     for mut sentence in sentences {
         if sentence.len() > MOST_SENTENCE_BYTES {
-            // That of a shard ends with what it has gone on without.
+            // Keep the end, where a shard's sentence says what was omitted.
             let from = sentence.floor_char_boundary(MOST_SENTENCE_BYTES / 2);
             let to = sentence.floor_char_boundary(sentence.len() - MOST_SENTENCE_BYTES / 2);
             sentence.replace_range(from..to, " … ");
@@ -119,7 +120,7 @@ fn shortened(sentences: Vec<String>) -> Vec<String> {
 pub struct NodeView {
     /// Its number.
     pub id: u64,
-    /// Its place in the StatefulSet.
+    /// Its StatefulSet ordinal.
     pub ordinal: u32,
     /// Its identity.
     pub uuid: String,
@@ -127,14 +128,14 @@ pub struct NodeView {
     pub zone: Option<String>,
     /// It answered.
     pub reachable: bool,
-    /// The version that it runs, where it answered.
+    /// The version that it runs, if it answered.
     pub version: Option<String>,
     /// Shards that it leads.
     pub leaders: u32,
-    /// Shards that it holds, or is to hold; the catalogue, which every node has, is not one of them. While it is being emptied,
-    /// also those without a leader: nobody says whether they have left it.
+    /// Shards that it holds or should hold, excluding the catalogue, which every node has. While it drains, leaderless
+    /// shards count too, because nobody can confirm that they have left it.
     pub replicas: u32,
-    /// It is being emptied.
+    /// It is being drained.
     pub draining: bool,
 }
 
@@ -147,25 +148,24 @@ pub struct ShardView {
     pub placed_on: BTreeSet<u64>,
     /// The nodes that vote in it.
     pub voters: BTreeSet<u64>,
-    /// The voters once more; while they are being changed, those before and those after, of whom each side needs a majority
-    /// of its own.
+    /// The voter sets. During a membership change there are two, old and new, and each needs its own majority.
     pub sides: Vec<BTreeSet<u64>>,
     /// The node that leads it.
     pub leader: Option<u64>,
     /// The voters that have all that is committed, or nearly.
     pub in_sync: BTreeSet<u64>,
-    /// No queue has its number of mirrors, and it goes where it keeps a node from being emptied.
+    /// No queue uses its number of mirrors, so it is removed if it keeps a node from draining.
     pub removable: bool,
 }
 
 impl ShardView {
-    /// It is a shard of queues, and this node votes in it, is about to, or is to hold it.
+    /// Whether this is a queue shard that `node` votes in, is about to vote in, or should hold.
     pub(super) fn is_held_by(&self, node: u64) -> bool {
         self.id != CATALOGUE_GROUP && (self.placed_on.contains(&node) || self.voters.contains(&node))
     }
 
-    /// It is a shard of queues that may still be on a node that is being emptied. It is placed elsewhere at once, and only its
-    /// leader tells that it has got there.
+    /// Whether this is a queue shard that may still be on the draining `node`. Placement changes at once, and only the
+    /// leader can confirm that the data has moved.
     fn may_be_left_on(&self, node: u64) -> bool {
         self.is_held_by(node) || (self.id != CATALOGUE_GROUP && self.leader.is_none())
     }
@@ -184,7 +184,8 @@ impl ShardView {
         self.leader.is_some() && self.sides.iter().all(|side| is_majority(there(side), side.len()))
     }
 
-    /// Where it would have no majority without this node: how many others are in sync, and how many it takes.
+    /// If the shard would have no quorum without `node`, returns how many other voters are in sync and how many are
+    /// needed.
     fn lacks_without(&self, node: u64) -> Option<(usize, usize)> {
         let lacking = self.sides.iter().map(|side| {
             let others = side.iter().filter(|other| **other != node && self.in_sync.contains(other)).count();
@@ -194,16 +195,16 @@ impl ShardView {
     }
 }
 
-/// A shard, as the node told that leads it.
+/// A shard, as its leader reported it.
 pub(crate) struct Led {
     leader: u64,
-    /// One for each side.
+    /// One for each voter set.
     reports: Vec<ShardReport>,
 }
 
 impl Led {
-    /// What was told of each shard. Who was replaced takes itself for the leader until it has heard of the next term, and its disk
-    /// has noted that: it counts for nothing against one that a majority follows.
+    /// Groups the reports by shard. A deposed leader considers itself leader until it has seen and persisted the next
+    /// term, so a leader that a quorum follows takes precedence.
     pub(crate) fn by_shard(reports: &BTreeMap<u64, (Vec<ShardReport>, String)>) -> BTreeMap<u32, Self> {
         let mut shards: BTreeMap<u32, Self> = BTreeMap::new();
         for (leader, (told, _)) in reports {
@@ -219,13 +220,13 @@ impl Led {
         shards
     }
 
-    /// The leader, where a majority is in sync with it and this node is not.
+    /// Returns the leader, if a quorum is in sync with it and `node` is not.
     pub(crate) fn leader_without(&self, node: u64) -> Option<u64> {
         let is_in_sync = self.reports.iter().any(|side| side.in_sync.contains(&node));
         (self.is_followed() && !is_in_sync).then_some(self.leader)
     }
 
-    /// A majority of each side is in sync, and so has answered lately.
+    /// Whether a majority of each voter set is in sync, and so has answered recently.
     fn is_followed(&self) -> bool {
         self.reports.iter().all(|side| is_majority(side.in_sync.len(), side.voters.len()))
     }
@@ -278,7 +279,7 @@ impl Lifecycle {
         let holds = |node: u64, shard: &ShardView| {
             if draining.contains(&node) { shard.may_be_left_on(node) } else { shard.is_held_by(node) }
         };
-        // Whoever is not listed is stopped, and its volume deleted.
+        // A node that is not listed gets stopped, and its volume deleted.
         let leaving = self.catalogue.leaving(&nodes);
         let nodes = nodes.into_iter().filter(|(id, node)| !node.replaced || leaving.contains(id));
         let nodes = nodes.map(|(id, node)| NodeView {

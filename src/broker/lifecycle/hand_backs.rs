@@ -1,25 +1,26 @@
-//! How often a shard is handed back to a node that loses it again and again: docs/decisions/0028-handing-back-less-often.md.
+//! Backoff for handing a shard back to a node that keeps losing its leadership:
+//! docs/decisions/0028-handing-back-less-often.md.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use ferrymq_replication::NodeId;
 use tokio::time::Instant;
 
-/// The least time between the first hand-back of a shard and the second. It is twice as long after each further one.
+/// The minimum delay between a shard's first and second hand-back. It doubles after each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
-/// It grows no further than this.
+/// The maximum delay.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// A hand-back counts as the first where there was none for so long.
+/// The backoff resets after this long without a hand-back.
 const REMEMBERED: Duration = Duration::from_secs(600);
 
-/// A shard goes to the node that is to lead it, only so that leaders are spread evenly.
+/// A leadership transfer to a shard's preferred node, made only to spread leaders evenly.
 #[derive(Clone, Copy)]
 pub(crate) struct HandBack {
     pub(crate) shard: u32,
     /// The term in which this node leads it.
     pub(crate) term: u64,
     pub(crate) to: NodeId,
-    /// The run of that node, where it has told it.
+    /// The target's run, if it has reported it.
     pub(crate) run: Option<u64>,
 }
 
@@ -34,12 +35,13 @@ struct Made {
 }
 
 impl HandBacks {
-    /// Whether it may be made now. One that is under way may always be asked for again: its leader takes nothing meanwhile.
+    /// Whether `next` is allowed now. A hand-back in flight may always be repeated, because its leader accepts nothing
+    /// meanwhile.
     pub(crate) fn is_due(&self, next: HandBack) -> bool {
         self.before(next).is_none_or(|made| made.hand_back.term == next.term || made.at.elapsed() >= made.pause)
     }
 
-    /// It is made now.
+    /// Records a hand-back that starts now.
     pub(crate) fn note(&mut self, hand_back: HandBack) {
         self.0.retain(|_, made| made.at.elapsed() < REMEMBERED);
         let pause = match self.before(hand_back) {
@@ -50,7 +52,7 @@ impl HandBacks {
         self.0.insert(hand_back.shard, Made { hand_back, at: Instant::now(), pause });
     }
 
-    /// The last one of this shard, where that went to the same run of the same node.
+    /// Returns the shard's last hand-back, if it went to the same run of the same node.
     fn before(&self, next: HandBack) -> Option<&Made> {
         self.0.get(&next.shard).filter(|made| made.hand_back.to == next.to && made.hand_back.run == next.run)
     }

@@ -1,4 +1,4 @@
-//! A shard that took the place of one of which too little was left to go on: it begins with that.
+//! Starts a replacement shard with the surviving data of a shard that could not continue.
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
@@ -11,12 +11,12 @@ use tokio::time::sleep;
 use super::Lifecycle;
 use crate::shard::{Replica, ShardState};
 
-/// How long after a failure it is tried again.
+/// Delay before a retry.
 const AGAIN: Duration = Duration::from_secs(5);
 /// Bytes that are read at a time.
 const PART_BYTES: usize = 2 << 20;
 
-/// A shard does not have yet what is left of another one.
+/// Why a shard does not have its predecessor's data yet.
 #[derive(Debug, thiserror::Error)]
 enum InheritError {
     #[error(transparent)]
@@ -28,7 +28,7 @@ enum InheritError {
 }
 
 impl Lifecycle {
-    /// Begins a shard with what this node has of another one, and tries until that has happened.
+    /// Initializes a shard from this node's data of the `lost` shard, and retries until that succeeds.
     pub(super) fn inherit(self: &Arc<Self>, replica: &Arc<Replica>, lost: u32) {
         let this = self.clone();
         let (shard, replica) = (replica.group.id(), replica.clone());
@@ -46,7 +46,7 @@ impl Lifecycle {
     }
 
     async fn try_inherit(self: &Arc<Self>, group: &Group<ShardState>, lost: u32) -> Result<(), InheritError> {
-        // It may have been done before this node was started again.
+        // This may have finished before a restart.
         if !group.view().voters.is_empty() {
             return Ok(());
         }
@@ -66,13 +66,13 @@ impl Lifecycle {
     }
 }
 
-/// All that are to hold a shard, and not its maker alone: nothing is confirmed by it before a majority has what there is. None
-/// while most of its mirrors have no place.
+/// Returns all nodes that should hold the shard, not just `maker`, so that it confirms nothing before a quorum has the
+/// data. Returns `None` until a majority of its replicas is placed.
 fn first_members(record: &ShardRecord, maker: NodeId) -> Option<BTreeSet<NodeId>> {
     record.has_places().then(|| record.placed_on.iter().copied().chain([maker]).collect())
 }
 
-/// Gives a new replica the state of another one, and what that needs of its log.
+/// Copies a replica's state, and the log entries that the state needs, to a new replica.
 async fn copy(from: &Group<ShardState>, to: &Group<ShardState>) -> Result<(), InheritError> {
     let mut base = from.base().await?;
     to.begin_base().await?;
@@ -82,14 +82,14 @@ async fn copy(from: &Group<ShardState>, to: &Group<ShardState>) -> Result<(), In
         if part.is_empty() {
             break;
         }
-        // What the nodes sent to the other shard says nothing of what they send to this one.
+        // The requests that nodes sent to the old shard are unrelated to those that they send to the new one.
         let part = if is_first { begin_anew(part).map_err(io::Error::other)? } else { part };
         is_first = false;
         let length = part.len() as u64;
         to.base_state(base.last(), written, part, false).await?;
         written += length;
     }
-    // Much more, as a rule, and written once: where a disk is full, they wait for room, and a state does not.
+    // The entries are usually much larger, and are written once. On a full disk they wait for space, unlike the state.
     let mut next = 0;
     loop {
         let entries = base.entries(next, PART_BYTES).await?;

@@ -1,5 +1,5 @@
-//! To whom leadership goes: to the node that is to have it, and away from one that is to stop or to leave a shard, or
-//! that has no working links with a majority, or that reaches fewer nodes than another mirror.
+//! Transfers leadership to the preferred node, and away from a node that is stopping, is leaving a shard, has no
+//! working links to a quorum, or reaches fewer nodes than another replica.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,49 +20,50 @@ use crate::{
     majority::is_majority,
 };
 
-/// How long a node may take to say with whom it is linked.
+/// How long a node may take to report its links.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
-/// What the nodes have said that were asked in one round; none where one has not answered.
+/// The answers of the nodes that were asked in one round; `None` if a node did not answer.
 type Told = BTreeMap<NodeId, Option<Answer>>;
 
-/// What a node says of itself as a successor.
+/// What a candidate for leadership reports about itself.
 #[derive(Clone)]
 struct Answer {
     linked: Vec<NodeId>,
     in_reserve: bool,
 }
 
-/// Whether a node has said that it takes only what a leader cannot keep.
+/// Whether `node` has reported that it accepts only the groups that their leaders cannot keep.
 fn is_in_reserve(told: &Told, node: NodeId) -> bool {
     matches!(told.get(&node), Some(Some(Answer { in_reserve: true, .. })))
 }
 
-/// Whether those that count are a majority of the voters, on each side.
+/// Whether the nodes for which `counts` holds are a majority of each voter set.
 fn has_majority(view: &GroupView, counts: impl Fn(NodeId) -> bool) -> bool {
     view.sides.iter().all(|side| is_majority(side.iter().filter(|node| counts(**node)).count(), side.len()))
 }
 
-/// Whether a node is to lead a shard, so that leaders are spread evenly.
+/// Whether `node` is the shard's preferred leader, chosen to spread leaders evenly.
 fn is_preferred(record: Option<&ShardRecord>, node: NodeId) -> bool {
     record.is_some_and(|record| record.begun && record.preferred == node)
 }
 
-/// What is remembered from one round of moving leaders to the next.
+/// State kept between rounds of leadership transfers.
 #[derive(Default)]
 pub(crate) struct Succession {
     hand_backs: HandBacks,
-    /// Hand-overs to a mirror that reaches more. They wait as hand-backs do: one of an earlier build gives the shard back.
+    /// Transfers to a replica that reaches more nodes. They back off like hand-backs, because an earlier build gives
+    /// the shard back.
     detours: HandBacks,
-    /// Mirrors, each with a node that it is linked with and this one does not reach, as found in this round.
+    /// Pairs of a replica and a node that it reaches but this node does not, as found in this round.
     bridges: BTreeSet<(NodeId, NodeId)>,
-    /// The same of the round before.
+    /// The `bridges` of the previous round.
     bridges_before: BTreeSet<(NodeId, NodeId)>,
 }
 
 impl Succession {
-    /// Notes which of the nodes that are missed here a mirror is linked with; gives whether one of them was so a round ago too. The
-    /// links of a node that starts or ends do not all do so at one time.
+    /// Records which of the `missed` nodes `mirror` is linked with. Returns whether one of them was in the previous
+    /// round too, because the links of a starting or stopping node do not all change at once.
     fn note_bridges(&mut self, mirror: NodeId, linked: &[NodeId], missed: &[NodeId]) -> bool {
         self.bridges.extend(missed.iter().filter(|node| linked.contains(node)).map(|node| (mirror, *node)));
         self.bridges.intersection(&self.bridges_before).any(|(by, _)| *by == mirror)
@@ -70,7 +71,7 @@ impl Succession {
 }
 
 impl Lifecycle {
-    /// Hands leadership to the nodes that are to have it.
+    /// Transfers leadership to the nodes that should have it.
     pub(super) async fn move_leaders(&self, succession: &mut Succession) {
         succession.bridges_before = std::mem::take(&mut succession.bridges);
         if is_majority(self.peers.linked().len(), self.peers.links.peers().len() + 1) {
@@ -79,8 +80,9 @@ impl Lifecycle {
         let mut told = Told::new();
         for (shard, record) in self.catalogue.shard_records() {
             let Some(replica) = self.replicas.get(shard) else { continue };
-            // Until it has begun, only its first voters know whose votes to ask for: each of them begins it by itself. It never
-            // does begin under a leader that can send no entries, so that one gives way, and any other waits.
+            // Until a shard has begun, only its initial voters know whose votes to request, as each initializes it on
+            // its own. It never begins under a leader that cannot send entries, so such a leader gives way, and any
+            // other waits.
             if record.begun || replica.group.view().voters == record.first_voters {
                 self.move_leader(&*replica.group, Some(&record), &mut told, succession).await;
             }
@@ -90,8 +92,8 @@ impl Lifecycle {
         }
     }
 
-    /// Hands over a shard, or the catalogue, which has no record. Only to a node that is linked with a majority: another would not
-    /// be elected, or would hand it on again.
+    /// Transfers the leadership of a shard, or of the catalogue, which has no `record`. The target must be linked with
+    /// a quorum, or it would lose the election or pass leadership on again.
     async fn move_leader<M: Machine>(
         &self,
         group: &Group<M>,
@@ -100,7 +102,8 @@ impl Lifecycle {
         succession: &mut Succession,
     ) {
         let view = group.view();
-        // One that is elected and can send no entries never gets as far as `leading`, and its heartbeats keep others from it.
+        // An elected leader that cannot send entries never becomes `leading`, and its heartbeats keep others from being
+        // elected.
         if view.leadership.leader != Some(self.local.id()) || !self.local.willingness.accepts() {
             return;
         }
@@ -111,8 +114,8 @@ impl Lifecycle {
         }
     }
 
-    /// Hands a group to any node, as no majority is within reach and can be led from here. One in reserve comes last: it may
-    /// become slow as a leader, but this one is so already.
+    /// Transfers a group to any node, because this one cannot reach and lead a quorum. A node in reserve is the last
+    /// choice: it may become a slow leader, but this node already is one.
     async fn leave_isolated<M: Machine>(
         &self,
         group: &Group<M>,
@@ -145,8 +148,8 @@ impl Lifecycle {
         group.transfer_leadership(to).await;
     }
 
-    /// Hands a group to the preferred node, or to one that is linked with a node that is out of reach from here. Either must be
-    /// linked with all that this one is: so no such move is undone by another while the links stay as they are.
+    /// Transfers a group to the preferred node, or to one that reaches a node that this one cannot. The target must
+    /// have all the links that this node has, so no such transfer undoes another while the links are unchanged.
     async fn move_to_better<M: Machine>(
         &self,
         group: &Group<M>,
@@ -157,7 +160,7 @@ impl Lifecycle {
     ) {
         let (shard, term) = (group.id(), view.leadership.term);
         let missed = self.peers.out_of_reach();
-        // They are counted by the shard that leaves this node, whoever gets it.
+        // Detours are counted per shard, regardless of the target.
         let detour = HandBack { shard, term, to: self.local.id(), run: None };
         let seeks_detour = !missed.is_empty() && succession.detours.is_due(detour);
         for &to in &view.in_sync {
@@ -167,7 +170,7 @@ impl Lifecycle {
             if to == self.local.id() || !(is_handed_back || may_be_detour) || !self.peers.takes_leadership(to) {
                 continue;
             }
-            // One of an earlier version does not say with whom it is linked, and gets its own share all the same.
+            // A node of an earlier version does not report its links, but still gets its share.
             if !self.can_follow(group, to, is_handed_back, told).await || is_in_reserve(told, to) {
                 continue;
             }
@@ -197,8 +200,8 @@ impl Lifecycle {
         view.voters.iter().copied().filter(|node| !self.peers.can_be_led(*node)).collect()
     }
 
-    /// Hands over a group in which this node is to vote no more: to the preferred node, or else to another mirror. Where none can
-    /// take it, this node leads on.
+    /// Transfers a group in which this node is losing its vote, to `preferred` or else to another replica. If none can
+    /// take over, this node keeps leading.
     pub(super) async fn give_way<M: Machine>(&self, group: &Group<M>, preferred: NodeId) {
         let mut mirrors: Vec<NodeId> =
             group.view().in_sync.into_iter().filter(|node| *node != self.local.id()).collect();
@@ -211,7 +214,7 @@ impl Lifecycle {
         }
     }
 
-    /// Gives away what this node leads, as it is to stop; gives whether there is something left.
+    /// Transfers all of this node's leaderships before it stops. Returns whether any transfer is still pending.
     pub(crate) async fn transfer_leadership(&self) -> bool {
         let (mut left, mut told) = (false, Told::new());
         for (_, replica) in self.replicas.all() {
@@ -223,8 +226,8 @@ impl Lifecycle {
         left
     }
 
-    /// Hands a group to a mirror that is linked with this node, or else to one that has a majority without it; gives whether one
-    /// was asked to lead.
+    /// Transfers a group to a replica that is linked with this node, or else to one that has a quorum without it.
+    /// Returns whether a transfer was requested.
     async fn give_away<M: Machine>(&self, group: &Group<M>, told: &mut Told) -> bool {
         let view = group.view();
         if !view.leadership.leading {
@@ -244,16 +247,18 @@ impl Lifecycle {
         false
     }
 
-    /// Whether a node is in sync, and linked with a majority. `if_untold` stands for the latter where the node does not say it.
+    /// Whether `to` is in sync and linked with a quorum. `if_untold` is assumed for the latter if it does not report
+    /// its links.
     ///
-    /// One that cannot be led from here needs a majority without this node, which may have more than it, and then does not vote
-    /// for it. It refuses to take over in that case, but the heartbeats end, and the others elect one of them.
+    /// A node that cannot be led from here needs a quorum without this node, which may be ahead of it and would then
+    /// deny it the vote. In that case it refuses to take over, but the heartbeats stop, and the others elect a leader
+    /// among themselves.
     async fn can_follow<M: Machine>(&self, group: &Group<M>, to: NodeId, if_untold: bool, told: &mut Told) -> bool {
         let answer = match told.get(&to).cloned() {
             Some(answer) => answer,
             None => self.ask_linked(to).await,
         };
-        // Only now: the answer may have taken its time.
+        // Read the view only now, because the answer may have been slow.
         let view = group.view();
         let is_in_sync = view.in_sync.contains(&to);
         let can = match answer.as_ref().map(|answer| &answer.linked) {
@@ -268,7 +273,8 @@ impl Lifecycle {
         can
     }
 
-    /// The nodes that are out of reach from here, and that another one says it is linked with: they run, and so may their clients.
+    /// Returns the nodes that this node cannot reach but a peer is linked with. They are running, and their clients may
+    /// be too.
     pub(super) async fn reached_by_others(&self) -> BTreeSet<NodeId> {
         let missed = self.peers.out_of_reach();
         if missed.is_empty() {
@@ -284,7 +290,7 @@ impl Lifecycle {
         answers.into_iter().flatten().flat_map(|answer| answer.linked).filter(|node| missed.contains(node)).collect()
     }
 
-    /// With whom this node is linked, and each other one that tells it.
+    /// Returns the links of this node and of every peer that reports them.
     pub(super) async fn linkage(&self) -> Linkage {
         let mut questions = Vec::new();
         for (node, _) in self.peers.links.peers() {
@@ -294,7 +300,7 @@ impl Lifecycle {
         Linkage::new(told.into_iter().flatten().chain([(self.local.id(), self.peers.linked())]))
     }
 
-    /// Asks over the lane that a hand-over takes too: that of calls may be the one that has failed.
+    /// Asks over the lane that leadership transfers use, because the lane for calls may be the one that has failed.
     async fn ask_linked(&self, node: NodeId) -> Option<Answer> {
         let peer = self.peers.links.peer(node)?;
         let reply = peer.call_urgently(encode(&Call::Linked), ANSWERS_WITHIN).await.ok()?;
@@ -304,8 +310,8 @@ impl Lifecycle {
         }
     }
 
-    /// This node, and those that it is linked with; none where it takes no leadership. That is said here too: what it tells of
-    /// that by itself does not come to a node that it cannot connect to.
+    /// Returns this node and its linked peers, or nothing if it refuses leadership. The refusal is repeated here
+    /// because its own notices do not reach a node that it cannot connect to.
     pub(crate) fn linked_to_lead(&self) -> Vec<NodeId> {
         if !self.local.willingness.accepts() {
             return Vec::new();

@@ -1,4 +1,4 @@
-//! Which other nodes are linked with each other, as they tell: docs/decisions/0027-links-that-work-one-way.md.
+//! The links between other nodes, as they report them: docs/decisions/0027-links-that-work-one-way.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,18 @@ use ferrymq_replication::NodeId;
 use super::ShardView;
 use crate::majority::is_majority;
 
-/// With whom each node is linked that has told it.
+/// The linked peers of each node that has reported them.
 pub(crate) struct Linkage(BTreeMap<NodeId, Vec<NodeId>>);
 
 impl Linkage {
-    /// One that takes no leadership names nobody, not even itself: that says nothing of its links.
+    /// A node that refuses leadership reports an empty list, without even itself. That says nothing about its links.
     pub(crate) fn new(told: impl IntoIterator<Item = (NodeId, Vec<NodeId>)>) -> Self {
         Self(told.into_iter().filter(|(_, linked)| !linked.is_empty()).collect())
     }
 
-    /// Where a shard has a linked majority only with this node: its other mirrors in sync that miss one of them. None where it
-    /// has one without it, and none where it has none anyway: a restart may be what mends that.
+    /// If `shard` has a linked quorum only with `node`, returns its other in-sync replicas that lack a link among
+    /// themselves. Returns nothing if it has a quorum without `node`, or has none even with it: a restart may be the
+    /// fix for that.
     pub(super) fn unlinked_without(&self, node: NodeId, shard: &ShardView) -> Vec<NodeId> {
         let others: BTreeSet<NodeId> = shard.in_sync.iter().copied().filter(|other| *other != node).collect();
         if self.can_be_led(shard, &others) || !self.can_be_led(shard, &shard.in_sync) {
@@ -26,7 +27,7 @@ impl Linkage {
         others.iter().copied().filter(|one| others.iter().any(|other| !self.are_linked(*one, *other))).collect()
     }
 
-    /// Whether one of these mirrors is linked with so many of them as are a majority, on each side.
+    /// Whether one of `mirrors` is linked with enough of them for a majority of each voter set.
     fn can_be_led(&self, shard: &ShardView, mirrors: &BTreeSet<NodeId>) -> bool {
         mirrors.iter().any(|leader| {
             shard.sides.iter().all(|side| {
@@ -36,7 +37,8 @@ impl Linkage {
         })
     }
 
-    /// They are, unless one of the two tells otherwise. An earlier build tells nothing, and is not to hold up its own upgrade.
+    /// Two nodes count as linked unless either reports otherwise. An earlier build reports nothing, and must not block
+    /// its own upgrade.
     fn are_linked(&self, one: NodeId, other: NodeId) -> bool {
         let misses = |node: NodeId, peer: NodeId| self.0.get(&node).is_some_and(|linked| !linked.contains(&peer));
         !misses(one, other) && !misses(other, one)

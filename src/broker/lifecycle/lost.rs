@@ -1,9 +1,9 @@
-//! Shards of which nothing is left, or too little: their volumes are gone, and the brokers came back as others.
+//! Shards that lost all or too many replicas: the volumes are gone, and the brokers rejoined as new nodes.
 //!
-//! Such a shard never has a majority again. Another one takes its queues, which are empty then: whoever uses them goes on, and
-//! the log says what was lost. Where any node has anything of it, and be it not enough, it is kept until a person gives it up:
-//! that one may bring back the others' volumes. The other shard begins with it then: see `inherit.rs`. Nobody is asked
-//! about one that has no queues, or that is not restored yet.
+//! Such a shard never regains a quorum. A new shard takes over its queues, empty, so that clients can continue, and the
+//! loss is logged. If any node has any of its data, however little, the shard is kept until an administrator gives it
+//! up, because they may bring the other volumes back. The new shard then starts with that data: see `inherit.rs`. A
+//! shard that has no queues, or is not restored yet, is replaced without asking.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,70 +26,72 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// How long a node may take to say what it has of a shard.
+/// How long a node may take to report its state of a shard.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// How often shards are looked at that nothing is lost with, while a node that was replaced is not forgotten.
+/// How often to check the shards that can be replaced without loss, while the catalogue still lists a replaced node.
 const LOOK_AT_DISPENSABLE: Duration = Duration::from_secs(5);
 
 /// What becomes of the queues of a shard that is given up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardLoss {
-    /// Which queues, what they go on with, and what may be missing, as a sentence.
+    /// A sentence that names the queues, the data that they keep, and what may be missing.
     pub message: String,
-    /// Stands for the node whose mirror they go on with, if any, and whether that has all that was confirmed.
+    /// Identifies the node whose replica they continue with, if any, and whether it has all confirmed data.
     pub fingerprint: String,
 }
 
 /// When it was decided that a shard is given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Decided {
-    /// It is only asked what would be lost.
+    /// A dry run, which only reports what would be lost.
     NotYet,
-    /// For what is left of it now.
+    /// Now, based on the data that currently survives.
     Now,
-    /// For what was left then, of it or of the one whose place it took: there may be less by now.
+    /// Earlier, based on what then survived of this shard or its predecessor. Less may be left now.
     Before,
 }
 
-/// What a node has of a shard.
+/// A node's surviving state of a shard.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Remains {
-    /// There is something, or may be in data that was set aside.
+    /// The node has some data, or may have some among the data that it set aside.
     pub(crate) there: bool,
-    /// It has no members, or has heard that too many of them are no nodes any more. An earlier version says so also of voters
-    /// that its catalogue does not have yet.
+    /// The replica has no members, or knows that too many of them have left the cluster. Earlier versions also count
+    /// voters that their catalogue does not list yet.
     pub(crate) stuck: bool,
-    /// Term and index of the last entry of its log; zeros where it has none.
+    /// Term and index of its last log entry; zeros if it has none.
     pub(crate) last: (u64, u64),
-    /// Who votes, as far as it knows; while that is being changed, those before and those after. Nobody where it forgot, and
-    /// has less than it had.
+    /// The voters that it knows; during a membership change, the old and the new set. Empty if it deleted the shard and
+    /// now has less than it had.
     pub(crate) sides: Vec<Vec<NodeId>>,
-    /// The last entry that it had when it let go of the shard; zeros where it never did. It votes for nobody who has less.
+    /// Its last entry when it deleted the shard; zeros if it never did. It votes for no candidate whose log is behind
+    /// that.
     pub(crate) had: (u64, u64),
 }
 
 impl Remains {
-    /// What a node says that it has; none where it answers something else.
+    /// Extracts the state from `reply`. Returns `None` for any other kind of reply.
     pub(super) fn told_in(reply: &Reply) -> Option<Self> {
         let Reply::Shard { there, stuck, last, sides, had } = reply else { return None };
         Some(Self { there: *there, stuck: *stuck, last: *last, sides: sides.clone(), had: *had })
     }
 
-    /// There is a replica that is not open: what it has is not known.
+    /// Whether a replica exists but is not open, so that its contents are unknown.
     pub(super) fn is_closed(&self) -> bool {
         self.there && !self.stuck && self.sides.is_empty()
     }
 
-    /// Whether too many of its voters are none of these, which are all nodes of the cluster.
+    /// Whether too few of its voters for a quorum are in `nodes`, which lists the whole cluster.
     fn is_short<T>(&self, nodes: &BTreeMap<NodeId, T>) -> bool {
         let count = |side: &[NodeId]| side.iter().filter(|node| nodes.contains_key(*node)).count();
         self.sides.iter().any(|side| !is_majority(count(side), side.len()))
     }
 
-    /// Whether a majority may vote for it, by the answers of all nodes. Those with entries of a leader never do for one that has
-    /// none: it came in the place of another, and began the shard once more before it was noted that this had happened.
+    /// Whether this replica could win an election, given the `answers` of all nodes. Replicas with entries from a
+    /// leader never vote for one without: that one replaced another node, and initialized the shard again before it was
+    /// marked `begun`.
     fn may_lead(&self, answers: &Answers) -> bool {
-        // Until it has heard that they are gone, it keeps its links to voters that were replaced, and those may run on.
+        // Until it learns that replaced voters are gone, it keeps its links to them, and they may still be running.
         let is_stuck = self.stuck && (self.sides.is_empty() || self.is_short(answers));
         let has_entries = |node: &NodeId| matches!(answers.get(node), Some(Some(it)) if it.last.1 > 0);
         let has_votes =
@@ -98,14 +100,15 @@ impl Remains {
     }
 }
 
-/// What each node of the cluster says that it has of a shard; `None` where it does not answer.
+/// Each node's reported state of a shard; `None` if it did not answer.
 type Answers = BTreeMap<NodeId, Option<Remains>>;
 
-/// Those that never lead a shard, whatever they say themselves: they missed a change of its members, and by those of before they
-/// need the vote of one that has more, and that cannot lead either, or of one that had more when it let go. `said` is what all
-/// nodes of the cluster have.
+/// Returns the nodes that can never lead a shard, whatever they report. They missed a membership change, and under the
+/// old membership they need the vote of a node that is ahead and cannot lead either, or that was ahead when it deleted
+/// the shard. `said` covers all nodes of the cluster.
 fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
-    // Whether one can lead depends on those that have more, which may have missed a later change: they are judged first.
+    // Whether a node can lead depends on the nodes ahead of it, which may have missed a later change. So evaluate those
+    // first.
     let mut by_last: Vec<(&NodeId, &Remains)> = said.iter().collect();
     by_last.sort_by_key(|(_, it)| it.last);
     let mut outvoted: BTreeSet<NodeId> = BTreeSet::new();
@@ -125,12 +128,12 @@ fn outvoted(said: &BTreeMap<NodeId, Remains>) -> BTreeSet<NodeId> {
     outvoted
 }
 
-/// What these nodes, which are all of the cluster, have of a shard of which no majority can come back. The word of a mirror is not
-/// enough for that: its copy of the catalogue may be too old to tell who is a node.
+/// Returns each node's state of a shard that cannot regain a quorum. `nodes` is the whole cluster. A replica's own
+/// verdict is not enough, because its catalogue may be too stale to know the members.
 ///
 /// # Errors
 ///
-/// [`PlacementRefusal`]: a majority may come back, or one of these nodes does not say what it has.
+/// [`PlacementRefusal`]: the shard may regain a quorum, or one of `nodes` did not answer.
 fn lost_by(
     shard: u32,
     nodes: &BTreeMap<NodeId, u32>,
@@ -156,36 +159,38 @@ fn lost_by(
     Ok(said)
 }
 
-/// The node that has most of a shard, of those that have some of its log, and whether that is all that was ever confirmed: of each
-/// majority that may have confirmed something, one is left then.
+/// Returns the node whose non-empty log of the shard is furthest ahead, and whether it has everything that was ever
+/// confirmed. It does if a member survives of every quorum that may have confirmed something.
 pub(super) fn most_of(left: &BTreeMap<NodeId, Remains>) -> Option<(NodeId, bool)> {
     let has_some = |node: &NodeId| left.get(node).is_some_and(|remains| remains.last.1 > 0);
     let (node, most) = left.iter().filter(|(node, _)| has_some(node)).max_by_key(|(_, remains)| remains.last)?;
     let counts = |node: &NodeId| has_some(node) && left.get(node).is_some_and(|remains| !remains.sides.is_empty());
     let is_covered = |side: &Vec<NodeId>| side.iter().filter(|node| counts(node)).count() * 2 >= side.len();
-    // The shard has gone on without it then, and maybe with other members than it knows.
+    // In that case the shard continued without this replica, possibly with members that it does not know.
     let was_left_behind = left.values().any(|remains| remains.had > most.last);
     Some((*node, !was_left_behind && !most.sides.is_empty() && most.sides.iter().all(is_covered)))
 }
 
-/// Stands for what [`most_of`] says of a shard. Not for its queues: clients go on declaring some, to which nothing is confirmed.
+/// Hashes the result of [`most_of`] for a shard. Queues are excluded: clients keep declaring new ones, to which nothing
+/// is confirmed.
 fn fingerprint_of(shard: u32, most: Option<(NodeId, bool)>) -> String {
     format!("{:08x}", crc32_iscsi(format!("{shard} {most:?}").as_bytes()))
 }
 
 impl Lifecycle {
-    /// Replaces shards of which nothing is left, where this node leads the catalogue: those that were without a leader the
-    /// last time already, and of which every node says that it has nothing.
+    /// If this node leads the catalogue, replaces the completely lost shards: those that were already leaderless in the
+    /// previous round, and of which every node reports no data.
     pub(super) async fn replace_lost_shards(&self, before: &mut BTreeSet<u32>) {
         let leads = self.catalogue.replica.get().is_some_and(|open| open.group.leadership().borrow().leading);
         let without: BTreeSet<u32> = if leads { self.shards_of_nobody() } else { BTreeSet::new() };
         for shard in without.intersection(before).copied() {
-            // Who was replaced takes itself for the leader until its disk has noted that, and asks no node that came in since.
+            // A deposed leader considers itself leader until it has persisted the change, and would not ask nodes that
+            // joined since.
             if !self.catalogue.leads_a_majority().await {
                 break;
             }
             let seen = self.catalogue.applied_index();
-            // What one that is being made begins with may lie in the other shard still.
+            // The initial data of a shard that is being created may still be in its predecessor.
             let is_made = matches!(self.catalogue.read(|catalogue| catalogue.heirs.contains_key(&shard)), Ok(false));
             match self.is_nowhere(shard).await {
                 Some(true) if is_made => {}
@@ -197,7 +202,7 @@ impl Lifecycle {
                     }
                     continue;
                 }
-                // Who does not answer for one shard does not for the others.
+                // A node that does not answer for one shard will not answer for the others.
                 None => break,
             }
             let queues = self.names_in(&BTreeSet::from([shard])).unwrap_or_default();
@@ -213,9 +218,9 @@ impl Lifecycle {
         *before = without;
     }
 
-    /// Replaces shards of which no majority can come back, and with which nothing is lost, while this node leads the catalogue:
-    /// there is nothing for a person to decide. The next queues would go to those that have none, and no client is let in before
-    /// all are restored. Nothing else waits for this, which waits for other nodes.
+    /// While this node leads the catalogue, replaces shards that cannot regain a quorum if that loses nothing, so there
+    /// is nothing for an administrator to decide. New queues would go to the shards without queues, and no client is
+    /// admitted until all shards are restored. This task waits for other nodes, so nothing else waits for it.
     pub(super) async fn replace_dispensable_shards(self: Arc<Self>) {
         while !self.local.is_stopping() {
             sleep(LOOK_AT_DISPENSABLE).await;
@@ -225,7 +230,7 @@ impl Lifecycle {
                 continue;
             }
             for (shard, _) in self.catalogue.shard_records() {
-                // Who does not answer for one shard does not for the others.
+                // A node that does not answer for one shard will not answer for the others.
                 if let Err(PlacementRefusal::Unavailable(reason)) = self.replace_if_dispensable(shard).await {
                     tracing::debug!(shard, reason, "a shard that may be lost is not replaced yet");
                     break;
@@ -250,7 +255,7 @@ impl Lifecycle {
         };
         let nodes = self.nodes()?;
         let left = self.what_is_left(shard, &nodes).await?;
-        // One that is still being made has no majority either: its members are named behind all that the archive has.
+        // A shard that is still being built has no quorum either: its members are set only after all archived data.
         let is_made = record.begun || left.values().any(|remains| !remains.sides.is_empty());
         if is_made && self.catalogue.read(|catalogue| catalogue.source_of(shard).is_some())? {
             self.catalogue.propose(Command::RestoreAgain { shard }).await?;
@@ -264,7 +269,8 @@ impl Lifecycle {
             return Ok(());
         }
         self.give_up_shard(shard, true, None).await?;
-        // In this order: it has no majority for good, so nothing is confirmed to a queue that comes after this look.
+        // Order matters: the quorum is permanently lost, so nothing can be confirmed to a queue that is declared after
+        // this check.
         self.catalogue.catch_up().await?;
         if self.is_unused(shard)? {
             self.give_up_shard(shard, false, None).await?;
@@ -272,7 +278,7 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Whether a shard has no queues, and is none of those that go on by themselves after most nodes were lost.
+    /// Whether a shard has no queues, and is not one that recovers automatically after the loss of most nodes.
     fn is_unused(&self, shard: u32) -> Result<bool, Refusal> {
         self.catalogue.read(|catalogue| {
             catalogue.records.shards.get(&shard).is_some_and(|record| record.has_places())
@@ -281,8 +287,8 @@ impl Lifecycle {
         })
     }
 
-    /// Shards that have begun or were given up, and that have lost their last known leader. Those that most nodes were lost of
-    /// wait for others.
+    /// Returns the shards that have begun or were given up, and have lost their last known leader. Shards that lost
+    /// most of their nodes wait for replacements.
     fn shards_of_nobody(&self) -> BTreeSet<u32> {
         let begun = self.catalogue.read(|catalogue| {
             let shards = catalogue.records.shards.iter().filter(|(_, record)| record.has_places());
@@ -292,11 +298,11 @@ impl Lifecycle {
         begun.unwrap_or_default().into_iter().filter(|shard| self.has_lost_its_leader(*shard)).collect()
     }
 
-    /// Whether no leader of a shard is known, or the last one is no node any more, or the shard has moved on from it to one that
-    /// was never heard here. That is only a reason to ask all nodes what they have.
+    /// Whether the shard has no known leader, or its last one has left the cluster, or it has moved to a leader that
+    /// this node never heard from. This is only a reason to ask all nodes for their state.
     fn has_lost_its_leader(&self, shard: u32) -> bool {
         let Some(leader) = self.peers.leaders.of(shard) else { return true };
-        // Not where it only waits for an election: to ask holds up the upkeep while a node is away.
+        // A pending election does not count, because asking delays the reconcile loop while a node is unreachable.
         let has_moved_on = !self.peers.leaders.still_leads(leader, shard)
             && self.catalogue.shard_record(shard).is_some_and(|record| !record.placed_on.contains(&leader));
         leader != self.local.id() && (self.peers.links.peer(leader).is_none() || has_moved_on)
@@ -310,19 +316,20 @@ impl Lifecycle {
         })
     }
 
-    /// Whether no node of the cluster has anything of a shard; `None` where one does not answer.
+    /// Whether no node has any data of `shard`; `None` if a node does not answer.
     async fn is_nowhere(&self, shard: u32) -> Option<bool> {
         if !self.all_have_nothing(shard).await? {
             return Some(false);
         }
-        // The answers are not of one moment: the shard may have moved to one that had answered already, or has come in since.
+        // The answers are not simultaneous: the shard may have moved to a node that had already answered, or has joined
+        // since.
         self.catalogue.catch_up().await.ok()?;
         self.all_have_nothing(shard).await
     }
 
-    /// Whether every node says that it has nothing of a shard, and its last known leader, where that is one of them, that it has
-    /// let go of it since: else it runs on an old copy of its volume, and the right one has the shard. `None` where one does not
-    /// answer.
+    /// Whether every node reports no data of `shard`. If the last known leader is among them, it must also have deleted
+    /// the shard since. Otherwise it runs on an old copy of its volume, and the right volume has the shard. Returns
+    /// `None` if a node does not answer.
     async fn all_have_nothing(&self, shard: u32) -> Option<bool> {
         let nodes = self.nodes().ok()?;
         let mut have_nothing = true;
@@ -335,7 +342,7 @@ impl Lifecycle {
         Some(have_nothing)
     }
 
-    /// What a node has of a shard; `None` where it does not answer.
+    /// Returns the state of `shard` on `node`, or `None` if it does not answer.
     pub(super) async fn remains_on(&self, node: NodeId, shard: u32) -> Option<Remains> {
         if node == self.local.id() {
             return Some(self.remains(shard));
@@ -345,14 +352,14 @@ impl Lifecycle {
         Remains::told_in(&reply)
     }
 
-    /// How this node sees a group of which it has a replica, and the last entry of its log; none where that is blank. That
-    /// it is open says nothing: a catalogue that is old has replicas opened that were let go of long ago.
+    /// Returns the local replica's view of a group, and its last log entry unless the log is blank. An open replica
+    /// proves nothing: a stale catalogue reopens replicas that were deleted long ago.
     fn seen(&self, shard: u32) -> Option<(GroupView, Option<(u64, u64)>)> {
         fn of<M: Machine>(group: &Group<M>) -> (GroupView, Option<(u64, u64)>) {
             let is_of_before = group.has_less_than_it_had();
             let mut view = group.view();
             if is_of_before {
-                // It never leads by these, and they say nothing of who confirmed since.
+                // It never leads with these voters, and they do not show who has confirmed entries since.
                 view.sides.clear();
             }
             (view, (!group.is_blank()).then(|| group.last_entry()))
@@ -363,20 +370,20 @@ impl Lifecycle {
         }
     }
 
-    /// What this node has of a shard.
+    /// Returns this node's state of `shard`.
     pub(crate) fn remains(&self, shard: u32) -> Remains {
         let is_damaged = self.local.damage.lock().unwrap_or_else(PoisonError::into_inner).is_some();
         let had = self.local.store.once_had(shard);
-        // Before the nodes are read: one that comes in between must not count as gone.
+        // Read this before the nodes, so that a node that joins in between does not count as gone.
         let newest = self.catalogue.read(|catalogue| catalogue.records.next_node);
         let (Some((view, last)), Ok(newest), Ok(nodes)) = (self.seen(shard), newest, self.nodes()) else {
-            // One that is not open may have a majority.
+            // A replica that is not open may have a quorum.
             let there = self.local.store.holds(shard);
             return Remains { there: there || is_damaged, stuck: !there, had, ..Remains::default() };
         };
-        // What has no members has not got far enough to lead.
+        // A replica without members is not far enough to lead.
         let sides = view.sides;
-        // One with a higher number is newer than this node's copy of the catalogue.
+        // A node with a higher id is newer than the local catalogue.
         let may_vote = |node: &NodeId| *node > newest || nodes.contains_key(node);
         let is_short =
             |side: &BTreeSet<NodeId>| !is_majority(side.iter().filter(|node| may_vote(node)).count(), side.len());
@@ -389,8 +396,9 @@ impl Lifecycle {
         }
     }
 
-    /// Gives up a shard of which no majority can come back, as a person decides: another one takes its queues, and what is left of
-    /// them. Returns what is lost by that; a dry run changes nothing. `expected` is the fingerprint of the one that was decided by.
+    /// Gives up a shard that cannot regain a quorum, on an administrator's command. A new shard takes over its queues
+    /// and their surviving data. Returns what is lost; a dry run changes nothing. `expected` is the fingerprint of the
+    /// dry run on which the decision was based.
     pub(crate) async fn give_up_shard(
         &self,
         shard: u32,
@@ -422,12 +430,12 @@ impl Lifecycle {
         let left = self.what_is_left(shard, &nodes).await?;
         let ordinal = |node: &NodeId| nodes.get(node).map_or_else(String::new, |ordinal| format!("broker {ordinal}"));
         let most = most_of(&left);
-        // Its members are named behind all that it begins with: until then, that is in the other shard alone.
+        // Its members are set after all its initial data. Until then, only its predecessor has that data.
         if is_heir && most.and_then(|(node, _)| left.get(&node)).is_none_or(|remains| remains.sides.is_empty()) {
             let reason = format!("shard {shard} is being made of what is left of another one; wait for that");
             return Err(PlacementRefusal::Refused(reason));
         }
-        // Its first leader may have been lost before it said that it was one: the mirrors know.
+        // Its first leader may have been lost before it reported its election. The replicas show whether there was one.
         if !has_begun && most.is_none() {
             return Err(has_nothing());
         }
@@ -449,7 +457,8 @@ impl Lifecycle {
             (Some(queues), None) if set_aside.is_empty() => format!("{queues} lose all of their messages, and stay"),
             (Some(queues), None) => {
                 let brokers = set_aside.join(" and ");
-                // Whoever decided may have been told that all is there, by the very broker that has set it aside since.
+                // The administrator may have been told that nothing is lost, by the very broker that has since set the
+                // data aside.
                 if decided == Decided::Before && is_unforeseen {
                     return Err(PlacementRefusal::Refused(format!(
                         "the last copy of {queues} may lie in data that {brokers} set aside; a person gives shard {shard} up"
@@ -472,11 +481,11 @@ impl Lifecycle {
         Ok(ShardLoss { message: told, fingerprint })
     }
 
-    /// Puts another shard in the place of one, of which so much is left as [`most_of`] says, on the nodes that there were at
-    /// the entry `seen`.
+    /// Replaces `shard` with a new one. `most` is the result of [`most_of`] for the nodes that existed at the entry
+    /// `seen`.
     async fn replace(&self, shard: u32, most: Option<(NodeId, bool)>, seen: u64) -> Result<(), PlacementRefusal> {
         if !matches!(most, Some((_, true))) {
-            // Every node has just answered: none is to be waited for.
+            // Every node has just answered, so there is none to wait for.
             self.catalogue.skip_offsets(shard, Duration::ZERO).await?;
         }
         let command = match most {
@@ -486,19 +495,19 @@ impl Lifecycle {
         self.place_as_seen(command, seen).await
     }
 
-    /// What each of these nodes has of a shard.
+    /// Returns the state of `shard` on each of `nodes`.
     ///
     /// # Errors
     ///
-    /// As [`lost_by`]; or these are not the nodes of the cluster any more.
+    /// As [`lost_by`], or `nodes` no longer matches the cluster's members.
     async fn what_is_left(
         &self,
         shard: u32,
         nodes: &BTreeMap<NodeId, u32>,
     ) -> Result<BTreeMap<NodeId, Remains>, PlacementRefusal> {
         let first = lost_by(shard, nodes, &self.remains_on_all(nodes, shard).await)?;
-        // The answers are not of one moment. A shard that serves may have gone on, and a mirror may have let go of it, after the
-        // others had answered: what one had counts only against what they have later.
+        // The answers are not simultaneous. A live shard may have advanced, and a replica may have been deleted, after
+        // the others answered. So compare each `had` only with answers that were given later.
         let mut again = self.remains_on_all(nodes, shard).await;
         for (node, remains) in &mut again {
             if let (Some(remains), Some(before)) = (remains, first.get(node)) {
@@ -506,7 +515,7 @@ impl Lifecycle {
             }
         }
         let left = lost_by(shard, nodes, &again)?;
-        // One that has come in meanwhile was not asked, and was taken for gone where an answer names it.
+        // A node that joined meanwhile was not asked, and counted as gone in any answer that names it.
         self.catalogue.catch_up().await?;
         if self.nodes()? != *nodes {
             return Err(PlacementRefusal::Unavailable("a broker has just come or gone; try again".to_owned()));
@@ -522,8 +531,8 @@ impl Lifecycle {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Lets go of shards that others have taken the place of: of what this node has of them, also where it was not opened
-    /// since, once those others have begun; and of what waits for them.
+    /// Cleans up after replaced shards. Deletes their local data, opened or not, once their successors have begun, and
+    /// drops the consumers and requests that wait for them.
     pub(super) fn let_go_of_lost_shards(self: &Arc<Self>, removals: &mut Removals) {
         let is_lost = |shard: u32| matches!(self.catalogue.read(|catalogue| catalogue.is_lost(shard)), Ok(true));
         let is_done_with =

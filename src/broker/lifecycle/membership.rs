@@ -1,7 +1,7 @@
 //! Forming a cluster, and joining one.
 //!
-//! A cluster is formed once, by whoever keeps the record of it. A node without data never forms one by itself: it asks its
-//! peers to take it in, and waits to be told otherwise.
+//! A cluster is formed once, by whoever keeps the record of it. A node without data never forms one by itself: it keeps
+//! asking its peers to let it join, unless it is told otherwise.
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
@@ -25,16 +25,16 @@ use crate::{
 
 /// How often a node without data asks its peers.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// So many of the first ordinals are asked by everybody.
+/// Every node asks all ordinals below this one.
 pub(super) const ORDINALS_ASKED: u32 = 9;
-/// How long one of them may take to answer, once its name is looked up. What it has proposed by then is committed all the same,
-/// and told at a later question.
+/// How long a peer may take to answer, after its name is resolved. A join that it has already proposed is still
+/// committed, and is reported on a later request.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of a catalogue to restore that one command has, where it takes several.
+/// Bytes per command, if a restored catalogue needs several commands.
 const PART_BYTES: usize = 1 << 20;
-/// How long such parts are written before whoever asked hears how far that is, and asks again.
+/// How long parts are written before the caller gets a progress report and must ask again.
 const PARTS_FOR: Duration = Duration::from_secs(5);
-/// The most bytes that a length takes in a command.
+/// The maximum encoded size of a length in a command.
 const LENGTH_BYTES: usize = 10;
 
 /// A cluster to be formed.
@@ -44,27 +44,27 @@ pub struct Formation {
     pub cluster_id: String,
     /// Its first nodes.
     pub nodes: Vec<FirstNode>,
-    /// Mirrors of a queue that asks for no number.
+    /// The number of mirrors of a queue that does not specify one.
     pub default_mirrors: u8,
     /// Its first users.
     pub users: Vec<FirstUser>,
-    /// What it begins with, where that is what another cluster had.
+    /// What to restore, if the cluster starts with another cluster's data.
     pub restore: Option<RestoreOrder>,
 }
 
-/// A cluster begins with what another one had.
+/// A request to start a cluster with another cluster's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RestoreOrder {
-    /// As of when.
+    /// The point to restore to.
     pub target: RestoreTarget,
-    /// What is damaged or missing is left out, and listed.
+    /// Skips and lists damaged or missing data.
     pub allow_partial: bool,
 }
 
-/// A first node.
+/// An initial node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FirstNode {
-    /// Its place in the StatefulSet.
+    /// Its StatefulSet ordinal.
     pub ordinal: u32,
     /// Its identity.
     pub uuid: String,
@@ -72,7 +72,7 @@ pub struct FirstNode {
     pub zone: Option<String>,
 }
 
-/// A first user.
+/// An initial user.
 #[derive(Clone, PartialEq, Eq)]
 pub struct FirstUser {
     /// Its name.
@@ -89,35 +89,35 @@ pub enum FormError {
     /// This node is in another cluster.
     #[error("this node is of cluster {found} already, and not of {wanted}")]
     OtherCluster {
-        /// The cluster that it is of.
+        /// The cluster that it belongs to.
         found: String,
         /// The cluster that was to be formed.
         wanted: String,
     },
-    /// A member is missing, or is not who it was said to be.
+    /// A member is missing, or has an unexpected identity.
     #[error("broker {ordinal} was not adopted: {reason}")]
     Member {
-        /// Its place in the StatefulSet.
+        /// Its StatefulSet ordinal.
         ordinal: u32,
         /// Why not.
         reason: String,
     },
-    /// This node has a number from an earlier try that does not do for this cluster.
+    /// This node has an id from an earlier attempt that does not fit this cluster.
     #[error(
         "this broker got its number for a cluster that was begun with another restoreFrom, or with none: make the cluster \
          again as it was begun, or on empty volumes"
     )]
     BegunOtherwise,
-    /// What it is to begin with cannot be read.
+    /// The data to restore cannot be read.
     #[error("the cluster cannot be restored: {0}")]
     Restore(Arc<SourceError>),
-    /// It is to begin with an archive, and this node was not told of one.
+    /// A restore was requested, but this node has no source archive configured.
     #[error("this broker was not told which archive to restore from: its configuration has no restoreFrom")]
     NoSource,
-    /// Its place could not be written.
+    /// This node's membership could not be persisted.
     #[error("this node's place in the cluster was not written")]
     Identity(#[from] IdentityError),
-    /// Something else; to be tried again.
+    /// Any other failure. The caller should retry.
     #[error("{0}")]
     NotYet(String),
 }
@@ -127,7 +127,7 @@ fn not_yet(error: impl std::fmt::Display) -> FormError {
 }
 
 impl Lifecycle {
-    /// Forms a cluster. Sent again, it goes on where it was.
+    /// Forms a cluster. A repeated request resumes the earlier one.
     pub(crate) async fn form(self: &Arc<Self>, formation: Formation) -> Result<(), FormError> {
         let membership = self.local.identity().membership;
         if let Some(found) = membership.filter(|membership| membership.formed_as() != formation.cluster_id) {
@@ -180,14 +180,14 @@ impl Lifecycle {
     pub(crate) fn begun_by(&self) -> Option<u32> {
         let group = &self.catalogue.replica.get()?.group;
         let view = group.view();
-        // What is not applied yet may form the cluster.
+        // An entry that is not applied yet may form the cluster.
         let knows_all = view.leadership.leading && view.applied >= group.last_entry().1;
         let is_unformed = matches!(self.catalogue.read(|catalogue| catalogue.is_formed()), Ok(false));
         u32::try_from(view.voters.len()).ok().filter(|_| knows_all && is_unformed && view.in_sync == view.voters)
     }
 
-    /// Forms the cluster with this catalogue of another one, by commands of at most so many bytes. By one where that can be: earlier
-    /// versions know no other way.
+    /// Forms the cluster from another cluster's `saved` catalogue, in commands of at most `most` bytes. Uses a single
+    /// command if possible, because earlier versions support nothing else.
     async fn form_restored(
         &self,
         mut formation: Box<RestoredFormation>,
@@ -215,7 +215,7 @@ impl Lifecycle {
         self.propose_to_form(Command::FormOfParts { digest, length: length as u64, formation }).await
     }
 
-    /// A step of forming: one that the catalogue denies is not done.
+    /// Proposes one step of the formation. A denial counts as a failure.
     async fn propose_to_form(&self, command: Command) -> Result<(), FormError> {
         match self.catalogue.propose(command).await.map_err(not_yet)? {
             Answer::Denied(why) => Err(not_yet(refusal_of(why, "/"))),
@@ -223,9 +223,9 @@ impl Lifecycle {
         }
     }
 
-    /// The number of the first node: one that no node had of whose messages some come back. Where this node has a number
-    /// already, by an earlier try, the others get those that go with it, unless these do not fit what is formed now.
-    /// `restored` is the number that a restore would begin with now.
+    /// Returns the first node's id, which must not belong to any node whose messages are restored. If this node has an
+    /// id from an earlier attempt, the others get matching ids, unless those do not fit the current formation.
+    /// `restored` is the first id that a restore would use now.
     fn first_number(&self, nodes: &[FirstNode], restored: Option<u64>) -> Result<u64, FormError> {
         let own = nodes.iter().position(|node| node.ordinal == self.local.settings.ordinal);
         let before = own.and_then(|place| self.local.id().checked_sub(place as u64)).filter(|first| *first > 0);
@@ -233,21 +233,21 @@ impl Lifecycle {
             (None, _) => Ok(restored.unwrap_or(1)),
             // A catalogue that begins empty numbers its nodes from 1, and would know no others.
             (Some(1), None) => Ok(1),
-            // The archive may have got some more nodes since that try.
+            // The archive may have gained a few nodes since that attempt.
             (Some(first), Some(now)) if now.saturating_sub(first) < NUMBERS_LEFT_OUT / 2 => Ok(first),
             (Some(_), _) => Err(FormError::BegunOtherwise),
         }
     }
 
-    /// Gives the members their places. A minority may be out of reach, or have lost its data since: it comes in by itself,
-    /// at its place or as a new node, once the rest has formed the cluster.
+    /// Assigns the members their ids. A minority may be unreachable or have lost its data. Those nodes join by
+    /// themselves, under their id or a new one, once the rest has formed the cluster.
     async fn adopt_majority(
         self: &Arc<Self>,
         cluster_id: &str,
         nodes: &[FirstNode],
         peers: &[(u64, u32)],
     ) -> Result<(), FormError> {
-        // All at a time: slow lookups would add up to more than whoever forms the cluster waits.
+        // Ask concurrently, because slow lookups would add up to more than the caller's timeout.
         let mut asked = Vec::new();
         for ((id, _), node) in peers.iter().zip(nodes) {
             asked.push(self.adopt_somewhere(cluster_id, *id, node, peers));
@@ -293,8 +293,8 @@ impl Lifecycle {
         }
     }
 
-    /// Becomes a node of a cluster that is being formed. That goes on though whoever asked is gone: a catalogue that was opened by
-    /// half is not opened again.
+    /// Becomes a node of a cluster that is being formed. This continues even if the caller is gone, because a
+    /// half-opened catalogue is not opened again.
     pub(crate) async fn adopt(
         self: &Arc<Self>,
         cluster_id: String,
@@ -306,7 +306,7 @@ impl Lifecycle {
         let (this, uuid) = (self.clone(), uuid.to_owned());
         let (tell, told) = tokio::sync::oneshot::channel();
         self.local.spawn(async move {
-            // Nobody may wait for it any more.
+            // The caller may be gone.
             let _ = tell.send(this.take_place(cluster_id, node, &uuid, peers).await);
         });
         told.await.map_err(|_| stops())?
@@ -337,11 +337,11 @@ impl Lifecycle {
         self.open_catalogue_or_end().await
     }
 
-    /// Opens the catalogue of a node that has got its place. Where that fails, the process ends: only a start tries it again.
+    /// Opens the catalogue once this node is a member. Exits the process on failure, because only a restart retries it.
     async fn open_catalogue_or_end(self: &Arc<Self>) -> Result<(), String> {
         let Err(error) = self.open_catalogue().await else { return Ok(()) };
         let reason = format!("cannot open the catalogue: {error}");
-        // What was told before says better why.
+        // An earlier failure explains the cause better.
         let is_told = self.local.store.failure().borrow().is_some();
         if !is_told {
             self.local.store.give_up(&reason);
@@ -349,7 +349,7 @@ impl Lifecycle {
         Err(reason)
     }
 
-    /// Takes a node in that has no data. One of its ordinal that was there before is replaced by it.
+    /// Admits a node without data. It replaces any earlier node with the same ordinal.
     pub(crate) async fn let_join(
         &self,
         ordinal: u32,
@@ -362,7 +362,7 @@ impl Lifecycle {
         }
         let node = NodeRecord { ordinal, uuid, zone, version, run: 0, replaced: false };
         let id = match self.number_of(&node.uuid) {
-            // It has not waited for the commit, and might not for another one.
+            // The node did not wait for the first commit, and might not wait for another.
             Some(id) => id,
             None => match self.catalogue.propose(Command::AddNode(node)).await? {
                 Answer::Node { id } => id,
@@ -377,7 +377,8 @@ impl Lifecycle {
         Ok(Reply::Joined { cluster_id, node: id, peers })
     }
 
-    /// The number of a node that is in already. A copy of the catalogue that is cut off does not tell: it may be of long ago.
+    /// Returns the id of a node that has already joined. Returns `None` if the local catalogue is cut off, as it may be
+    /// very stale.
     fn number_of(&self, uuid: &str) -> Option<u64> {
         self.catalogue.replica.get().filter(|open| open.currency.is_current())?;
         let known = self.catalogue.read(|catalogue| {
@@ -386,8 +387,8 @@ impl Lifecycle {
         known.ok().flatten()
     }
 
-    /// Why this node takes no part in its cluster, where its data is of another ordinal. The others look for it there and not here,
-    /// and where the data is a copy, the original runs there under the same number.
+    /// Explains why this node stays out of its cluster, if its data belongs to another ordinal. Peers look for it at
+    /// that ordinal, and if the data is a copy, the original runs there under the same id.
     pub(crate) fn misplaced(&self) -> Option<String> {
         let membership = self.local.identity().membership?;
         let (_, ordinal) = membership.peers.iter().find(|(node, _)| *node == membership.node)?;
@@ -399,17 +400,17 @@ impl Lifecycle {
         })
     }
 
-    /// Asks the peers to take this node in, until it is in a cluster.
+    /// Sends join requests to the peers until this node is in a cluster.
     pub(crate) async fn join(self: Arc<Self>) {
         let own = self.local.settings.ordinal;
-        // All of the first ones may be empty. Then nodes come in one after the other, downwards from one that is left.
+        // All the low ordinals may be empty. Then nodes join one by one, downwards from a surviving node.
         let next = own.checked_add(1).filter(|next| *next >= ORDINALS_ASKED);
         let others = (0..ORDINALS_ASKED).filter(|ordinal| *ordinal != own).chain(next);
         let addresses: Vec<String> = others.map(|ordinal| self.local.address_of(ordinal)).collect();
         let mut asks = tokio::time::interval(ASK_EVERY);
         while self.local.identity().membership.is_none() {
             asks.tick().await;
-            // All names are looked up at a time, as those that nobody has can take longest. One peer is asked at a time.
+            // Resolve all names concurrently, because those that do not exist can take longest. Ask one peer at a time.
             let mut lookups = FuturesUnordered::new();
             for address in &addresses {
                 let lookup = link::find(&*self.local.settings.network, address);

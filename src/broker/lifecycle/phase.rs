@@ -1,4 +1,4 @@
-//! Where a node is in its life, and whether clients are sent to it.
+//! A node's lifecycle phase, and whether clients are routed to it.
 
 use std::{
     collections::BTreeSet,
@@ -12,15 +12,15 @@ use super::{Lifecycle, RestorationView};
 
 /// How long a node that starts waits for shards without a leader before it serves the others.
 const LEADERS_WITHIN: Duration = Duration::from_secs(15);
-/// Queues without a leader that are named.
+/// How many leaderless queues a message lists by name.
 const QUEUES_NAMED: usize = 3;
 
-/// Where a node is in its life.
+/// A node's lifecycle phase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
     /// It has no data and is in no cluster.
     Unformed,
-    /// It was taken in, and is being filled.
+    /// It has joined, and is catching up.
     Joining,
     /// It has data, and looks for the rest of its cluster.
     Starting,
@@ -31,7 +31,7 @@ pub enum Phase {
 }
 
 impl Lifecycle {
-    /// Where the node is, and why; until it is in sync again after damage, that as well.
+    /// Returns the phase and its reason. After damage, the reason mentions that until the node is in sync again.
     pub(crate) fn phase(&self) -> (Phase, String) {
         let (phase, message) = self.phase_by_itself();
         match &*self.local.damage.lock().unwrap_or_else(PoisonError::into_inner) {
@@ -89,8 +89,8 @@ impl Lifecycle {
         (Phase::Serving, message)
     }
 
-    /// Whether it is still waited for leaders, after the start: those that lost all of their mirrors never have one, and the
-    /// others are to be served.
+    /// Whether the node still waits for leaders after its start. The wait is bounded: a shard that lost all its
+    /// replicas never gets a leader, and the other shards must be served.
     fn waits_for_leaders(&self) -> bool {
         let has_time = self.catalogue.replica.get().is_some_and(|open| open.since.elapsed() < LEADERS_WITHIN);
         has_time && !self.was_ready.load(Ordering::Relaxed)
@@ -101,13 +101,13 @@ impl Lifecycle {
         shards.unwrap_or_default().into_iter().filter(|shard| self.peers.leaders.of(*shard).is_none()).collect()
     }
 
-    /// The queues of shards, for people: some of their names. Nothing where there are none.
+    /// Describes the queues in `shards` by some of their names. Returns `None` if there are none.
     pub(super) fn names_in(&self, shards: &BTreeSet<u32>) -> Option<String> {
         self.catalogue.read(|catalogue| queues_of(catalogue, shards)).ok().flatten()
     }
 }
 
-/// The queues that a copy of the catalogue has in shards, for people: some of their names. Nothing where there are none.
+/// Describes the queues that `catalogue` has in `shards` by some of their names. Returns `None` if there are none.
 pub(super) fn queues_of(catalogue: &Catalogue, shards: &BTreeSet<u32>) -> Option<String> {
     let queues = catalogue.records.virtual_hosts.values().flat_map(|content| &content.queues);
     let names: Vec<&String> = queues.filter(|(_, queue)| shards.contains(&queue.shard)).map(|(name, _)| name).collect();

@@ -1,4 +1,4 @@
-//! Where a node is. Emptying a node: what is asked of it, and how it lets go of the shards that went elsewhere.
+//! Node zones and draining: the admin requests, and how a node removes the shards that have moved elsewhere.
 
 use std::{
     collections::BTreeSet,
@@ -20,19 +20,19 @@ use crate::{
 /// How long a leader may take to say whether this node is a member, or what remains in its shard.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Why a node was not emptied or removed, or a shard not given up.
+/// Why a node was not drained or removed, or a shard not given up.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementRefusal {
     /// There is no such node.
     #[error("there is no broker {ordinal} in this cluster")]
     NotFound {
-        /// The place in the StatefulSet that was named.
+        /// The requested StatefulSet ordinal.
         ordinal: u32,
     },
-    /// What is there would not fit, or would be lost.
+    /// Existing data would not fit, or would be lost.
     #[error("{0}")]
     Refused(String),
-    /// Not now.
+    /// Temporarily impossible.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -52,13 +52,13 @@ fn placed(answer: Answer) -> Result<(), PlacementRefusal> {
 }
 
 impl Lifecycle {
-    /// Empties a node, or lets it have its share again. Returns when that is decided; the shards go one after the other.
+    /// Starts or cancels draining a node. Returns once that is committed; the shards then move one at a time.
     pub(crate) async fn drain(&self, ordinal: u32, draining: bool) -> Result<(), PlacementRefusal> {
         if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() {
             return Err(PlacementRefusal::NotFound { ordinal });
         }
         let outcome = self.place(Command::SetDraining { ordinal, draining }).await;
-        // Only where nothing else helps, as it raises the cluster's level.
+        // A last resort, because it raises the cluster's level.
         if matches!(outcome, Err(PlacementRefusal::Refused(_))) {
             self.catalogue.catch_up().await?;
             let unused = self.catalogue.read(|catalogue| catalogue.unused_in_the_way_of(ordinal))?;
@@ -91,7 +91,7 @@ impl Lifecycle {
         matches!(self.peers.ask_leader_once(shard, &call, ANSWERS_WITHIN).await, Some(Reply::Remaining(0)))
     }
 
-    /// Notes where a node is, and has shards spread by that.
+    /// Records a node's zone, by which shards are then spread.
     pub(crate) async fn set_zone(&self, ordinal: u32, zone: String) -> Result<(), PlacementRefusal> {
         if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() {
             return Err(PlacementRefusal::NotFound { ordinal });
@@ -99,9 +99,9 @@ impl Lifecycle {
         self.place(Command::SetZone { ordinal, zone }).await
     }
 
-    /// Takes a node that was emptied out of the cluster, for good.
+    /// Permanently removes a drained node from the cluster.
     pub(crate) async fn remove_node(&self, ordinal: u32) -> Result<(), PlacementRefusal> {
-        // Its volume goes next. A shard that this node has not heard of may be there and nowhere else, and so may the node.
+        // Its volume is deleted next. A stale catalogue may be missing the node, or a shard that exists only there.
         self.catalogue.catch_up().await?;
         let seen = self.catalogue.applied_index();
         let Some(node) = self.catalogue.read(|catalogue| catalogue.node_of(ordinal))? else { return Ok(()) };
@@ -120,7 +120,7 @@ impl Lifecycle {
             return Err(PlacementRefusal::Refused(reason));
         }
         let outcome = self.place_as_seen(Command::RemoveNode { ordinal }, seen).await;
-        // An attempt whose answer was lost overtakes the next one.
+        // If an attempt's reply was lost, the retry is refused as overtaken.
         if self.catalogue.read(|catalogue| catalogue.node_of(ordinal))?.is_none() { Ok(()) } else { outcome }
     }
 
@@ -128,12 +128,13 @@ impl Lifecycle {
         placed(self.catalogue.propose(command).await?)
     }
 
-    /// Changes the catalogue by what a look at the nodes has found, unless they have changed behind the entry `seen`.
+    /// Proposes a command that is based on an inspection of the nodes. It is refused if they changed after the entry
+    /// `seen`.
     pub(super) async fn place_as_seen(&self, command: Command, seen: u64) -> Result<(), PlacementRefusal> {
         placed(self.catalogue.propose_as_seen(command, &mut Some(seen)).await?)
     }
 
-    /// Lets go of shards that were placed elsewhere, and that this node is no member of any more.
+    /// Removes the replicas of shards that were placed elsewhere and no longer have this node as a member.
     pub(super) async fn leave_shards(self: &Arc<Self>, removals: &mut Removals) {
         let own = self.local.id();
         for (shard, replica) in self.replicas.all() {
@@ -149,11 +150,11 @@ impl Lifecycle {
         }
     }
 
-    /// Stops a replica that is in use no more, and forgets what it has, unless this node is a member again by then.
+    /// Stops an unused replica and deletes its data, unless this node has become a member again.
     async fn leave_shard(&self, shard: u32, replica: &Replica) {
         replica.stop().await;
-        // Asked again, now that this replica tells nobody any more what it has: what the leader says from now on is not
-        // about something that changes.
+        // Ask again now that the replica no longer reports its log, so that the leader's answer is about a stable
+        // state.
         if !self.may_leave(shard).await {
             replica.group.close().await;
             return;
@@ -164,7 +165,7 @@ impl Lifecycle {
         }
     }
 
-    /// Asks the leader of a shard whether this node is no member of it.
+    /// Asks the shard's leader to confirm that this node is not a member.
     async fn may_leave(&self, shard: u32) -> bool {
         let leader = self.peers.leaders.of(shard).and_then(|leader| self.peers.links.peer(leader));
         let Some(leader) = leader else { return false };
@@ -172,7 +173,7 @@ impl Lifecycle {
         matches!(reply.map(|reply| decode(&reply)), Ok(Ok(Reply::Left(true))))
     }
 
-    /// Whether a node is no member of a shard that this one leads, and is not to be one.
+    /// Whether `node` is neither a current nor a wanted member of a shard that this node leads.
     pub(crate) fn has_left(&self, node: u64, shard: u32) -> Option<bool> {
         let replica = self.replicas.get(shard)?;
         if !replica.group.leadership().borrow().leading {

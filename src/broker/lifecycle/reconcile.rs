@@ -1,5 +1,5 @@
-//! The reconcile loop: links, replicas, members, leaders. Each step looks at what is and at what is to be,
-//! and may be stopped and run again.
+//! The reconcile loop: links, replicas, members, leaders. Each step compares the actual state with the wanted one, and
+//! may be stopped and run again.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -22,25 +22,25 @@ use crate::{
 
 const OFTEN: Duration = Duration::from_millis(250);
 pub(super) const SOMETIMES: Duration = Duration::from_secs(5);
-/// The longest time after which a replica is tried again that could not be opened.
+/// The maximum backoff for a replica that could not be opened.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// The room for what was held once is let go of this often, and leaders hear whether a disk is short.
+/// How often unused table capacity is freed, and leaders learn whether a disk is low on space.
 const SHRINK: Duration = Duration::from_secs(1);
 
-/// The nodes that there are, and the shards.
+/// The catalogue's node and shard records.
 type Placement = (BTreeMap<NodeId, NodeRecord>, BTreeMap<u32, ShardRecord>);
 
 /// A replica that could not be opened.
 struct NotOpened {
     reason: String,
-    /// When it is tried again; where it fails again, after twice the time.
+    /// The time of the next attempt. The backoff doubles after each failure.
     again: Instant,
     pause: Duration,
 }
 
 impl Lifecycle {
-    /// Opens this node's copy of the catalogue. Boxed, as what begins then may ask this node itself, which may be adopted by
-    /// what it is asked.
+    /// Opens this node's copy of the catalogue. Boxed because it is recursive: the tasks that it starts may call this
+    /// node itself, and a call may adopt the node.
     pub(crate) fn open_catalogue(self: &Arc<Self>) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(self.begin_catalogue())
     }
@@ -59,7 +59,7 @@ impl Lifecycle {
         let store = self.local.store.clone();
         let next = self.local.identity().next;
         if next.as_ref().is_some_and(|next| next.with.is_empty()) {
-            // What is here is of before: it gets what those have that went on.
+            // The local copy predates the recovery. The recovered nodes will send theirs.
             store.forget(CATALOGUE_GROUP).await?;
         }
         let group = Group::open(CATALOGUE_GROUP, self.local.id(), store, self.peers.clone(), machine, timing).await?;
@@ -95,11 +95,11 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Links to voters of the catalogue that only its log tells of, as this node was stopped before it had noted them. Nothing of
-    /// that log is applied until somebody leads, and that may take their votes.
+    /// Links to catalogue voters that appear only in the log, because this node stopped before it persisted them. The
+    /// log is not applied until there is a leader, and the election may need their votes.
     ///
-    /// The end of the log may be taken back, and its numbers given to other nodes. But a node is made a voter only once it is
-    /// committed that it came in, and numbers only rise: all up to that of the last voter are for good.
+    /// The log's tail may be truncated, and its node ids given to other nodes. But a node becomes a voter only after
+    /// its join is committed, and ids only increase, so all ids up to the last voter's are final.
     async fn look_for_new_voters(&self, group: &Group<CatalogueMachine>) -> io::Result<()> {
         let mut peers = self.known_peers();
         let newest = peers.keys().copied().max().unwrap_or(0);
@@ -108,7 +108,7 @@ impl Lifecycle {
             return Ok(());
         }
         let known = group.with_all(CatalogueMachine::new().0).await?.into_catalogue();
-        // Also those between that do not vote yet: the next start looks only beyond the newest that is noted.
+        // Include the non-voters in between, because the next start looks only beyond the newest persisted id.
         peers.extend(known.records.nodes.range(newest + 1..=last_voter).map(|(id, node)| (*id, node.ordinal)));
         self.set_peers(peers).await;
         Ok(())
@@ -118,11 +118,12 @@ impl Lifecycle {
         self.local.identity().membership.map(|membership| membership.peers).unwrap_or_default().into_iter().collect()
     }
 
-    /// Tells the catalogue that this node has started, so that what belonged to its earlier runs goes; and where, if it knows.
+    /// Reports this node's start to the catalogue, which drops the state of its earlier runs. Also reports its zone, if
+    /// known.
     async fn announce_start(self: Arc<Self>) {
         let mut tries = interval(OFTEN);
-        // The catalogue forgets its exclusive queues when it hears of the start: they are deleted in their shards before,
-        // so that nothing is confirmed into them any more.
+        // The catalogue forgets this node's exclusive queues when it learns of the start. Delete them in their shards
+        // first, so that no more publishes to them are confirmed.
         let _ = self.catalogue.catch_up().await;
         self.sessions.delete_left(self.sessions.left_queues(&BTreeSet::new())).await;
         loop {
@@ -147,8 +148,8 @@ impl Lifecycle {
         }
     }
 
-    /// Puts right what is not, until the node stops: a few times a second, and as soon as nodes or shards change. However much
-    /// clients declare, that is no reason.
+    /// Reconciles until the node stops: a few times a second, and as soon as nodes or shards change. Other declarations
+    /// by clients do not trigger it.
     pub(crate) async fn reconcile(self: Arc<Self>) {
         self.local.spawn(self.clone().reconcile_without_waiting());
         let mut often = interval(OFTEN);
@@ -165,7 +166,7 @@ impl Lifecycle {
                 biased;
                 _ = often.tick() => {}
                 changed = applied.changed() => match changed {
-                    // A shard may be noted to have begun: requests at other nodes wait to hear who leads it.
+                    // A shard may have been marked `begun`, and requests on other nodes wait to learn its leader.
                     Ok(()) if self.is_placed_anew(&mut placement) => self.replicas.tell_all_leads(),
                     Ok(()) => continue,
                     Err(_) => return,
@@ -182,7 +183,8 @@ impl Lifecycle {
             if seldom.elapsed() >= SOMETIMES {
                 self.let_go_of_lost_shards(&mut removals);
                 let reached = self.reached_by_others().await;
-                // From here on: who is lost is told by two looks, which must be so far apart however long all that took.
+                // Restart the timer here: lost nodes are detected by two checks, which must be a full interval apart
+                // however long the steps above took.
                 seldom = Instant::now();
                 self.replicas.reconcile_queues(&mut matching, &reached);
                 let lost = self.sessions.lost_nodes(&mut away, &reached).await;
@@ -197,8 +199,8 @@ impl Lifecycle {
         }
     }
 
-    /// What does not wait until all replicas are open, which can take minutes. None of it opens or removes one, or judges by one
-    /// that is not open.
+    /// Runs the steps that do not wait for all replicas to open, which can take minutes. None of them opens or removes
+    /// a replica, or relies on one that is not open.
     async fn reconcile_while_opening(self: &Arc<Self>) {
         if !self.local.is_stopping() && !self.catalogue.is_outgrown() {
             self.sync_links().await;
@@ -206,9 +208,9 @@ impl Lifecycle {
         }
     }
 
-    /// Lets go of messages that are to be kept no more, sends again what was lost, and tells what this node leads and lacks, until
-    /// the node stops. It waits for nothing: on a full disk the other steps may wait for just the room that this makes, as a shard
-    /// commits without its leader's disk, and shards that others lead do not need this one's at all.
+    /// Until the node stops, drops messages that are no longer retained, resends what was lost, and reports this node's
+    /// leaderships and shortages. It never blocks, because on a full disk the other steps may be waiting for the space
+    /// that it frees: a shard commits without its leader's disk, and shards led elsewhere do not need this disk at all.
     async fn reconcile_without_waiting(self: Arc<Self>) {
         let mut often = interval(OFTEN);
         often.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -227,8 +229,8 @@ impl Lifecycle {
         }
     }
 
-    /// Lets go of the room for what was held once, until the node stops. Not as it is settled: the tables of a busy consumer
-    /// would shrink and grow with every batch. In the same turn, leaders pace the consumers that would fill a disk.
+    /// Periodically frees unused table capacity, until the node stops. Doing so on settlement would shrink and grow a
+    /// busy consumer's tables with every batch. On the same tick, leaders pace the consumers that would fill a disk.
     pub(crate) async fn keep_tables_small(self: Arc<Self>) {
         let mut turns = interval(SHRINK);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -247,7 +249,7 @@ impl Lifecycle {
         }
     }
 
-    /// Whether nodes or shards are not as they were when this was asked last.
+    /// Whether nodes or shards have changed since the last call.
     fn is_placed_anew(&self, before: &mut Placement) -> bool {
         let changed = self.catalogue.read(|catalogue| {
             let (nodes, shards) = (&catalogue.records.nodes, &catalogue.records.shards);
@@ -264,7 +266,8 @@ impl Lifecycle {
         let is_current = self.catalogue.replica.get().is_some_and(|open| open.currency.is_current());
         let known = self.catalogue.read(|catalogue| (catalogue.records.nodes.clone(), catalogue.records.next_node));
         let Ok((nodes, newest)) = known else { return };
-        // After a start the copy is that of the last snapshot until somebody leads, which may take those that came in since.
+        // After a start, the local catalogue stays at its last snapshot until there is a leader, and the election may
+        // need nodes that joined later.
         if !is_current && self.known_peers().keys().any(|node| *node > newest) {
             return;
         }
@@ -280,7 +283,7 @@ impl Lifecycle {
         self.set_peers(nodes).await;
     }
 
-    /// Notes these nodes for the next start, and links to them.
+    /// Persists `nodes` for the next start, and links to them.
     async fn set_peers(&self, nodes: BTreeMap<NodeId, u32>) {
         if let Some(membership) = self.local.identity().membership {
             let peers = nodes.iter().map(|(id, ordinal)| (*id, *ordinal)).collect();
@@ -291,24 +294,27 @@ impl Lifecycle {
         self.peers.link_to(nodes);
     }
 
-    /// Opens the replicas that this node is to have, each by itself. Why one cannot be opened is told once.
+    /// Opens the replicas that this node should have, independently of each other. Logs the reason for a failure once.
     async fn open_replicas(self: &Arc<Self>, not_opened: &mut HashMap<u32, NotOpened>, removals: &Removals) {
         let (own, mut silent) = (self.local.id(), BTreeSet::new());
         let counted_in = std::mem::take(&mut *self.replicas.counted_in.lock().unwrap_or_else(PoisonError::into_inner));
         for (shard, _) in self.catalogue.shard_records().into_iter().filter(|(shard, _)| !removals.has(*shard)) {
-            // In one look: while the catalogue is replayed, a shard may have begun long before this node took a first voter's place.
+            // Read both at once: during catalogue replay, a shard may have begun long before this node replaced an
+            // initial voter.
             let found = self.catalogue.read(|catalogue| {
                 let record = catalogue.records.shards.get(&shard)?;
                 Some((record.clone(), catalogue.first_voters(record)))
             });
             let Ok(Some((record, first_voters))) = found else { continue };
             let is_first = first_voters.contains(&own);
-            // Only its maker knows whom it has named: those that the shard was placed on then, and maybe is no more.
+            // Only the shard's creator knows which members it chose: the placement at that time, which may have
+            // changed.
             let may_be_named =
                 matches!(self.catalogue.read(|catalogue| catalogue.heirs.contains_key(&shard)), Ok(true));
-            // Also one that is to go elsewhere is wanted, until others have what it has, or until it has begun there.
+            // A shard that is moving away is wanted too, until other nodes have its data or it has begun there.
             let wanted = record.placed_on.contains(&own) || self.local.store.holds(shard) || is_first || may_be_named;
-            // Wherever it is placed, its members are changed only by a majority, which may take a voter that never got anything.
+            // Whatever the placement, a membership change needs a quorum, which may need a voter that never received
+            // any data.
             let wanted = wanted || counted_in.contains(&shard);
             let waits = not_opened.get(&shard).is_some_and(|before| Instant::now() < before.again);
             if !wanted || waits || self.replicas.get(shard).is_some() {
@@ -332,7 +338,7 @@ impl Lifecycle {
         }
     }
 
-    /// Opens a replica; where this node may begin its shard, with these voters.
+    /// Opens a replica. `first_voters` is given if this node may initialize the shard.
     pub(crate) async fn open_replica(
         self: &Arc<Self>,
         shard: u32,
@@ -348,7 +354,7 @@ impl Lifecycle {
         });
         let source = source.ok().flatten().filter(|_| first_voters.is_some());
         let lost = self.catalogue.read(|catalogue| catalogue.heirs.get(&shard).copied()).ok().flatten();
-        // Where others may begin it as well, whoever had what was left is no node any more.
+        // If other nodes may initialize it too, the node with the surviving data is no longer a member.
         let lost = lost.filter(|_| first_voters.as_ref().is_some_and(|voters| voters.len() == 1));
         let lost = lost.filter(|lost| {
             let is_there = self.local.store.holds(*lost);

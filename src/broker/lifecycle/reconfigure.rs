@@ -1,4 +1,4 @@
-//! Who the members of a group are: those that the catalogue wants, once they have what the others have.
+//! Changes a group's members to those that the catalogue wants, once they have caught up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,15 +13,15 @@ use tokio::time::timeout;
 use super::Lifecycle;
 use crate::{majority::is_majority, shard::Replica};
 
-/// How long the members of the catalogue may take to be changed before that is tried anew.
+/// How long a membership change of the catalogue may take before it is retried.
 const RECONFIGURE_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long a shard's replica is filled before the next shard has its turn. It goes on being filled then, and nobody
-/// waits for ever behind one whose new node is gone again.
+/// How long a shard's new replica is filled before the next shard gets its turn. Filling continues afterwards, but no
+/// shard waits forever behind one whose new node has disappeared.
 const TURN_TO_FILL: Duration = Duration::from_secs(60);
-/// How often it is looked at whether members are still wanted, where the catalogue stays as it is: nodes go out of reach.
+/// How often the wanted members are rechecked while the catalogue is unchanged, because nodes can become unreachable.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Who has a copy of the catalogue: every node, as each answers clients from its own.
+/// The catalogue's members. Every node is one, because each answers clients from its own copy.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct CatalogueMembers {
     pub(crate) voters: BTreeSet<NodeId>,
@@ -43,15 +43,15 @@ impl CatalogueMembers {
         Self { voters, learners }
     }
 
-    /// The same, with a vote for this node where it is to be a learner.
+    /// Returns a copy in which `node` is a voter if it would have been a learner.
     fn with_vote_for(&self, node: NodeId) -> Self {
         let (mut voters, mut learners) = (self.voters.clone(), self.learners.clone());
         voters.extend(learners.take(&node));
         Self { voters, learners }
     }
 
-    /// Whether a change to these may begin. Once they are in the log nothing is committed without a majority of them, not even that
-    /// another node takes the place of a dead one. Whoever is new and there is filled in any case.
+    /// Whether a change to these members may start. Once it is in the log, nothing commits without a quorum of them,
+    /// not even the replacement of a dead node. A new, reachable node is filled in any case.
     fn may_follow(&self, now: &GroupView, reaches: impl Fn(NodeId) -> bool) -> bool {
         let there: Vec<NodeId> = self.voters.iter().copied().filter(|node| reaches(*node)).collect();
         is_majority(there.len(), self.voters.len())
@@ -59,22 +59,23 @@ impl CatalogueMembers {
     }
 }
 
-/// All members of a group have all of it, but for those that are out of reach, where there is a majority without them.
+/// Whether a quorum is in sync, and so is every reachable voter.
 fn is_whole(view: &GroupView, reaches: impl Fn(NodeId) -> bool) -> bool {
     view.is_majority_in_sync() && view.voters.difference(&view.in_sync).all(|node| !reaches(*node))
 }
 
-/// Those of these voters that were removed, with no other node in their place.
+/// Returns the `voters` that were removed and whose ordinal no other node has taken.
 pub(crate) fn removed_among(voters: &BTreeSet<NodeId>, nodes: &BTreeMap<NodeId, NodeRecord>) -> BTreeSet<NodeId> {
     let is_taken = |ordinal: u32| nodes.values().any(|node| !node.replaced && node.ordinal == ordinal);
     voters.iter().copied().filter(|id| nodes.get(id).is_some_and(|node| !is_taken(node.ordinal))).collect()
 }
 
 impl Lifecycle {
-    /// Makes the members of the groups that this node leads those that are wanted.
+    /// Reconciles the membership of the groups that this node leads.
     pub(super) fn reconcile_members(self: &Arc<Self>) {
         let this = self.clone();
-        // After a start this copy of the catalogue is as old as its snapshot: a shard would go back to nodes that have left since.
+        // After a start, the local catalogue is as old as its snapshot, and would move shards back to nodes that have
+        // since left.
         let is_current = self.catalogue.replica.get().is_some_and(|open| open.currency.is_current());
         for (shard, record) in self.catalogue.shard_records() {
             let Some(replica) = self.replicas.get(shard) else { continue };
@@ -84,7 +85,7 @@ impl Lifecycle {
             let was_given_up = self.catalogue.read(|catalogue| catalogue.given_up.contains(&shard));
             let view = replica.group.view();
             if !record.begun || matches!(was_given_up, Ok(true)) {
-                // Who began before one of the first voters was replaced knows that one, and not the one in its place.
+                // A replica that started before an initial voter was replaced knows the old voter, not its replacement.
                 let may_differ = !record.begun && !record.first_voters.is_subset(&view.voters);
                 let (this, replica) = (this.clone(), replica.clone());
                 self.local.spawn(async move {
@@ -130,14 +131,14 @@ impl Lifecycle {
         }
     }
 
-    /// Makes the members of a shard that this node leads those that are wanted, in the shard's turn.
+    /// Waits for the turn of a shard that this node leads, then reconciles its membership.
     async fn reconfigure_shard(&self, shard: u32, replica: &Replica) {
         let Ok(_one_at_a_time) = replica.reconfiguring.try_lock() else { return };
         let Ok(turn) = self.turns_to_fill.acquire().await else { return };
-        // As it is wanted now, and not when the turn was asked for.
+        // Read the placement now, because it may have changed during the wait.
         let Some(ShardRecord { placed_on, preferred, .. }) = self.catalogue.shard_record(shard) else { return };
         let mut wanted = placed_on.clone();
-        // Who leads goes last: it gives leadership away first.
+        // The leader leaves last, after it has transferred leadership.
         let goes = wanted.insert(self.local.id());
         let none = BTreeSet::new();
         let view = replica.group.view();
@@ -146,15 +147,17 @@ impl Lifecycle {
         }
         let new = &wanted - &view.voters;
         if view.sides.len() == 1 && !new.is_empty() && new.iter().all(|node| self.is_away(*node)) {
-            // Nobody can be filled. Nor is one made a learner out of turn: back again, it would be filled with all shards at once.
+            // No node can be filled. Do not add a learner out of turn either: on its return it would receive all shards
+            // at once.
             if !new.is_subset(&view.learners) {
                 return;
             }
-            // They may have been filled before they went.
+            // They may have caught up before they became unreachable.
             drop(turn);
         }
         let is_wanted = || self.catalogue.shard_record(shard).is_some_and(|now| now.placed_on == placed_on);
-        // Filling takes long, and a learner holds nothing: its node may have been removed, unknown to this copy of the catalogue.
+        // Filling takes long, and a learner does not count as holding the shard. Its node may have been removed without
+        // the local catalogue knowing.
         let still_wanted = async { self.catalogue.catch_up().await.is_ok() && is_wanted() };
         let reconfigured = self.while_wanted(is_wanted, replica.group.reconfigure_if(&wanted, &none, still_wanted));
         match timeout(TURN_TO_FILL, reconfigured).await {
@@ -172,7 +175,7 @@ impl Lifecycle {
         node != self.local.id() && self.peers.links.peer(node).is_none_or(|peer| peer.is_silent())
     }
 
-    /// The members that the catalogue is to have now; none where it is to stay as it is.
+    /// Returns the members that the catalogue should have now, or `None` if it should not change.
     fn catalogue_members(&self) -> Option<CatalogueMembers> {
         let view = self.catalogue.replica.get()?.group.view();
         let found = self.catalogue.read(|catalogue| {
@@ -180,7 +183,8 @@ impl Lifecycle {
             (CatalogueMembers::of(catalogue), one_leaves, catalogue.draining.clone())
         });
         let (mut wanted, one_leaves, draining) = found.ok()?;
-        // One that is to go and is away gets no vote, and keeps none where the voters become fewer: nobody is to wait for it.
+        // An unreachable draining node gets no vote, and loses its vote if the voter set shrinks, so that nothing waits
+        // for it.
         for node in draining {
             if !self.peers.reaches(node) && (one_leaves || !view.voters.contains(&node)) && wanted.voters.remove(&node)
             {
@@ -193,7 +197,7 @@ impl Lifecycle {
     async fn reconfigure_catalogue(&self, wanted: CatalogueMembers) {
         let Some(open) = self.catalogue.replica.get() else { return };
         let Ok(_one_at_a_time) = open.reconfiguring.try_lock() else { return };
-        // Who leads loses its vote last, by the next leader: it would lead on without one.
+        // The leader is demoted last, by the next leader. Otherwise it would keep leading without a vote.
         let next = wanted.with_vote_for(self.local.id());
         if next != wanted
             && open.group.view().has_members(&next.voters, &next.learners)
@@ -211,8 +215,8 @@ impl Lifecycle {
         }
     }
 
-    /// Changes members for as long as they are wanted: one that is gone again before it was filled never keeps the one in
-    /// its place waiting.
+    /// Runs a membership `change` only while it is wanted, so that a node that disappears before it is filled never
+    /// blocks its replacement.
     async fn while_wanted<F: Future>(&self, is_wanted: impl Fn() -> bool, change: F) -> Option<F::Output> {
         let mut applied = self.catalogue.replica.get()?.applied.clone();
         let unwanted = async {
@@ -233,8 +237,9 @@ impl Lifecycle {
         matches!(self.catalogue.read(|catalogue| catalogue.records.nodes.values().any(|node| node.replaced)), Ok(true))
     }
 
-    /// Forgets nodes that were replaced, and vote nowhere any more. One stays while a shard that was made with it is not noted to
-    /// have begun: its record tells who has its place, and without that the first voters that are left would begin it alone.
+    /// Forgets replaced nodes that no longer vote anywhere. Keeps an initial voter of a shard that is not marked
+    /// `begun`: its record identifies its replacement, and without it the remaining initial voters would initialize the
+    /// shard alone.
     async fn forget_replaced(&self) {
         let Some(open) = self.catalogue.replica.get() else { return };
         let Ok(_one_at_a_time) = open.reconfiguring.try_lock() else { return };

@@ -1,5 +1,5 @@
-//! A cluster that lost most of its volumes at one time, and goes on with what is left once a person says so. Why that is safe is in
-//! docs/decisions/0024-when-most-volumes-are-lost.md.
+//! Recovers a cluster that lost most of its volumes at once: on an administrator's command, it continues with the
+//! surviving data. Why that is safe is in docs/decisions/0024-when-most-volumes-are-lost.md.
 //!
 //! ```text
 //!   one that is left:  recover ──> `next` in node.json ──> starts alone in the catalogue, and takes in whoever is empty
@@ -32,20 +32,20 @@ use crate::{
     metadata::{CATALOGUE_GROUP, CatalogueMachine},
 };
 
-/// How long whoever is at a node's place may take to answer, once its name is looked up.
+/// How long the broker at an ordinal may take to answer, after its name is resolved.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
-/// Whoever decided hears what was decided before the process ends.
+/// Delays the exit so that the reply reaches the administrator.
 const HEARD_WITHIN: Duration = Duration::from_secs(1);
-/// So many times in a row a node without a majority hears that it is none any more before it believes that: others of its
-/// cluster may only be being started again.
+/// How many times in a row a node without a quorum must hear that it is no longer a member before it believes it. Its
+/// peers may just be restarting.
 const TOLD: u32 = 12;
 
-/// What a cluster goes on with that lost most of its volumes at one time.
+/// The data that a cluster continues with after it lost most of its volumes at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recovery {
-    /// Its queues, in words.
+    /// A description of the queues.
     pub queues: String,
-    /// When the last change was made that this node has, in milliseconds since 1970; none where that cannot be told.
+    /// The time of the latest change on this node, in milliseconds since 1970; `None` if unknown.
     pub newest: Option<u64>,
     /// What may be missing, a sentence each.
     pub missing: Vec<String>,
@@ -53,38 +53,38 @@ pub struct Recovery {
     pub others: Vec<String>,
 }
 
-/// Who votes in the catalogue; while that is being changed, those before and those after.
+/// The catalogue's voters. During a membership change, both the old and the new set.
 type Sides = Vec<Vec<NodeId>>;
 
-/// Who is where a node was.
+/// What answers at the address of a known node.
 enum Found {
-    /// That node, the last entry of its catalogue's log (term and index), and who votes by that log.
+    /// The node itself, with the last entry of its catalogue log (term and index) and the voters according to that log.
     Itself((u64, u64), Sides),
-    /// Another one of the cluster, with data, and the last entry of its catalogue's log: it came later, or was there before.
+    /// An earlier or later node of the cluster that has data, with the last entry of its catalogue log.
     Stranger((u64, u64)),
-    /// One that has more of the catalogue than this node, and was removed by that: the cluster cannot go on with it.
+    /// A node whose catalogue is ahead of ours and says that it was removed. The cluster cannot recover with it.
     Removed,
-    /// One that is empty.
+    /// A node without data.
     Empty,
-    /// One that has data, and does not know yet how much: it starts.
+    /// A node that is starting: it has data, but does not know yet how much.
     Opening,
-    /// One that has data, and has not said whether it is that node.
+    /// A node that has data, but has not said whether it is the expected one.
     Unsure,
-    /// One that runs with another token, and does not say what it has.
+    /// A node that runs with a different token, and does not report its data.
     Refusing,
-    /// One whose data is of another ordinal.
+    /// A node whose data belongs to another ordinal.
     Misplaced,
-    /// One that takes connections, and does not answer: it opens its journal, or is held up. The proxy of a mesh takes none for
-    /// a pod that is gone, as that includes the handshake of TLS.
+    /// A node that accepts connections but does not answer: it is opening its journal, or has stalled. A mesh proxy
+    /// does not look like this for a pod that is gone, because connecting includes the TLS handshake.
     Silent,
     Nobody,
 }
 
-/// What the nodes that are left have of each shard.
+/// The state of each shard on each surviving node.
 type Mirrors = BTreeMap<u32, BTreeMap<NodeId, Remains>>;
 
-/// What these nodes lack of what a copy of the catalogue has, a sentence each. Where a shard is placed does not tell: it may be on
-/// its way there.
+/// Describes which data of the queues in `catalogue` the `left` nodes lack, a sentence each. Placement does not show
+/// that, because a shard may still be moving.
 fn lacking(catalogue: &Catalogue, left: &BTreeSet<NodeId>, mirrors: &Mirrors) -> Vec<String> {
     let (mut nothing, mut unmade, mut less) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (shard, has) in mirrors {
@@ -109,7 +109,7 @@ fn lacking(catalogue: &Catalogue, left: &BTreeSet<NodeId>, mirrors: &Mirrors) ->
 }
 
 impl Found {
-    /// By the answers to a question for the node that was at a place, and to one for whoever is there.
+    /// Classifies the replies to two requests: one for the expected node, and one for any node at its address.
     fn by(itself: io::Result<Option<Reply>>, anybody: io::Result<Option<Reply>>) -> Self {
         match (itself, anybody) {
             (Ok(Some(reply)), _) | (_, Ok(Some(reply))) if is_opening(&reply) => Self::Opening,
@@ -125,13 +125,13 @@ impl Found {
     }
 }
 
-/// Whether a node says that it has a catalogue which is not open: it names no last entry then, as one does that is empty.
+/// Whether a node reports a catalogue that is not open yet. Like an empty node, it then reports no last entry.
 fn is_opening(reply: &Reply) -> bool {
     Remains::told_in(reply).is_some_and(|remains| remains.is_closed())
 }
 
-/// Whether one of these nodes gets the votes that it needs, by the last entry and the voters of each. Nobody votes for one that has
-/// less.
+/// Whether any node in `there` can win an election, given each one's last entry and voters. No node votes for a
+/// candidate whose log is behind its own.
 fn can_elect(there: &BTreeMap<NodeId, ((u64, u64), Sides)>) -> bool {
     there.iter().any(|(node, (last, sides))| {
         let is_for = |voter: &NodeId| there.get(voter).is_some_and(|(has, _)| has <= last);
@@ -140,7 +140,7 @@ fn can_elect(there: &BTreeMap<NodeId, ((u64, u64), Sides)>) -> bool {
     })
 }
 
-/// The ordinal of the node that has most of the catalogue, where that is more than up to this entry.
+/// Returns the ordinal of the node whose catalogue log is furthest ahead, if it is beyond `own_last`.
 fn furthest_beyond(own_last: (u64, u64), others: &[(NodeId, u32, Found)]) -> Option<u32> {
     let ahead = others.iter().filter_map(|(_, ordinal, found)| match found {
         Found::Itself(last, _) if *last > own_last => Some((*last, *ordinal)),
@@ -153,7 +153,7 @@ fn has_more_at(ordinal: u32) -> String {
     format!("broker {ordinal} has more than this one; ask that one")
 }
 
-/// What becomes of a node that was removed, and has more of the catalogue. One whose place another took was never emptied.
+/// Describes what happens to a removed node whose catalogue is ahead. A node that was replaced was never drained.
 fn passed_over(ordinal: u32) -> String {
     format!(
         "broker {ordinal} was removed or replaced, and the cluster cannot go on with it: what only it has is lost, of the \
@@ -161,18 +161,19 @@ fn passed_over(ordinal: u32) -> String {
     )
 }
 
-/// Whether a node says that the cluster went on, and whether it did with the one who asked.
+/// Whether `reply` says that the cluster was recovered, with or without the asking node.
 fn has_gone_on(reply: &Reply) -> bool {
     matches!(reply, Reply::Joined { .. } | Reply::Left(true))
 }
 
-/// What was decided, as the catalogue is told.
+/// Returns the catalogue command that records the decision.
 fn decided(Next { cluster_id, with }: Next) -> Command {
     Command::GoOnWith { cluster_id, nodes: with }
 }
 
 impl Lifecycle {
-    /// Has the cluster go on with what this node has, and others that are left, as a person decides; or says only what that is.
+    /// Recovers the cluster from this node and the other survivors, on an administrator's command. A dry run only
+    /// reports what would survive.
     pub(crate) async fn recover(self: &Arc<Self>, dry_run: bool) -> Result<Recovery, PlacementRefusal> {
         let refused = |reason: &str| PlacementRefusal::Refused(reason.to_owned());
         let unreadable =
@@ -184,12 +185,12 @@ impl Lifecycle {
         let (Some(open), Some(membership)) = (self.catalogue.replica.get(), identity.membership) else {
             return Err(refused("this broker has no data; ask one that has"));
         };
-        // One that was started since has not heard what of its log was committed.
+        // A node that has restarted since does not know how much of its log is committed.
         let known = open.group.with_all(CatalogueMachine::new().0).await.map_err(unreadable)?.into_catalogue();
         let Some(own) = known.records.nodes.get(&membership.node) else {
             return Err(refused("this broker was not filled yet, and has nothing of its cluster; ask another one"));
         };
-        // The catalogue would not go on with it, and says so only at the next start.
+        // The catalogue would reject this node, but only at the next start.
         if own.replaced {
             return Err(refused(
                 "this broker was removed from its cluster, which cannot go on with it; ask another one that has data. Where \
@@ -236,7 +237,8 @@ impl Lifecycle {
         Ok(Recovery { queues, newest, missing, others })
     }
 
-    /// Whoever says yes counts on the nodes that the dry run named: one that is only late now would have its data set aside.
+    /// The administrator relies on the nodes that the dry run listed. One that is merely slow now would have its data
+    /// set aside.
     fn misses_none_of_dry_run(
         &self,
         nodes: &BTreeMap<NodeId, u32>,
@@ -250,7 +252,7 @@ impl Lifecycle {
         )))
     }
 
-    /// The nodes that have their data still, and what becomes of the others, a sentence each.
+    /// Returns the nodes that still have their data, and a sentence for each other node on what happens to it.
     async fn who_is_left(
         &self,
         nodes: &BTreeMap<NodeId, u32>,
@@ -276,7 +278,8 @@ impl Lifecycle {
         let left: BTreeSet<NodeId> = there.chain([own]).collect();
         let sides = group.view().sides;
         if sides.iter().all(|side| is_majority(side.intersection(&left).count(), side.len())) {
-            // These may be the voters of before. Then it is for the one that knows those of now to say whether enough are left.
+            // These voters may be outdated. Then the node that knows the current ones must decide whether enough are
+            // left.
             let sides: Sides = sides.into_iter().map(|side| side.into_iter().collect()).collect();
             if let Some(ordinal) = furthest_beyond(own_last, &others)
                 && !self.may_elect(Found::Itself(own_last, sides), others, added).await
@@ -349,7 +352,7 @@ impl Lifecycle {
                 ),
             });
         }
-        // Two that are asked at one time must not both go on.
+        // Two nodes that are asked concurrently must not both recover the cluster.
         if let Some(ordinal) = first {
             return refused(format!(
                 "broker {ordinal} has as much of the catalogue as this one, and comes first; ask that one. Where it cannot go \
@@ -359,14 +362,14 @@ impl Lifecycle {
         Ok((left, told))
     }
 
-    /// Whether this node and the others may elect a leader of the catalogue; also where one has not said what it has. Voters that
-    /// this one has not heard of are looked for at the places of `newcomers`, and of those that another node has taken.
+    /// Whether this node and the others might elect a catalogue leader. Also true if one has not reported its log.
+    /// Looks for unknown voters at the ordinals in `newcomers`, and at those that another node has taken over.
     async fn may_elect(&self, own: Found, mut answers: Vec<(NodeId, u32, Found)>, mut newcomers: Vec<u32>) -> bool {
         newcomers.extend(answers.iter().filter(|it| matches!(it.2, Found::Stranger(_))).map(|it| it.1));
         answers.push((self.local.id(), self.local.settings.ordinal, own));
         let mut looked_for: BTreeSet<NodeId> = answers.iter().map(|it| it.0).collect();
         let mut there = BTreeMap::new();
-        // Who is found may name further voters. Each is looked for once.
+        // Each node found may name more voters. Each voter is looked for once.
         while !answers.is_empty() {
             let mut voters: Vec<NodeId> = Vec::new();
             for (node, _, found) in answers {
@@ -394,7 +397,7 @@ impl Lifecycle {
         false
     }
 
-    /// The ordinals that none of these nodes has, and at which one answers that may have more of the catalogue than up to this entry.
+    /// Returns the ordinals outside `nodes` at which a node answers whose catalogue log may be beyond `own_last`.
     async fn added_since(&self, nodes: &BTreeMap<NodeId, u32>, own_last: (u64, u64)) -> Vec<u32> {
         let (hello, call) = (self.peers.hello(), Call::HasShard { shard: CATALOGUE_GROUP });
         let (mut unknown, mut asked) = (Vec::new(), Vec::new());
@@ -410,22 +413,22 @@ impl Lifecycle {
         unknown.into_iter().zip(replies).filter_map(|(ordinal, reply)| has_more(&reply?).then_some(ordinal)).collect()
     }
 
-    /// Whether whoever is at a node's place says that it was removed. A question of its own, as the answer may take long: one
-    /// that is late in saying what it has would be taken for gone.
+    /// Whether the node at `ordinal` says that it was removed. This is a separate request because it may be slow, and a
+    /// node that reports its data late would be considered gone.
     async fn is_removed_at(&self, ordinal: u32) -> bool {
         let (hello, call) = (self.peers.hello(), Call::WasRemoved);
         let reply = self.ask_at(ordinal, &hello, &call).await;
         matches!(reply, Some(Reply::Removed(true)))
     }
 
-    /// Whether this node refuses to go on with its cluster, as it was removed by all that is in its log.
+    /// Whether this node's whole log shows it as removed, so that it refuses to recover the cluster.
     pub(crate) async fn was_removed(&self) -> io::Result<bool> {
         let Some(open) = self.catalogue.replica.get() else { return Ok(false) };
         let known = open.group.with_all(CatalogueMachine::new().0).await?.into_catalogue();
         Ok(known.records.nodes.get(&self.local.id()).is_some_and(|own| own.replaced))
     }
 
-    /// Asks these nodes what they have of these shards.
+    /// Asks each of `nodes` for its state of each of `shards`.
     async fn mirrors_on(&self, nodes: &BTreeSet<NodeId>, shards: &BTreeSet<u32>) -> Mirrors {
         let mut asked = Vec::new();
         for &shard in shards {
@@ -435,14 +438,14 @@ impl Lifecycle {
         }
         let mut mirrors = Mirrors::new();
         for (shard, node, remains) in join_all(asked).await {
-            // Of one that does not answer as little is known as of a replica that is not open.
+            // A node that does not answer is treated like a replica that is not open: its data is unknown.
             let remains = remains.unwrap_or_else(|| Remains { there: true, ..Remains::default() });
             mirrors.entry(shard).or_default().insert(node, remains);
         }
         mirrors
     }
 
-    /// Looks who is where a node was.
+    /// Finds out what answers at `ordinal`, where `node` used to run.
     async fn look_for(&self, node: NodeId, ordinal: u32) -> Found {
         let (itself, anybody) = (Hello { wanted: node, ..self.peers.hello() }, self.peers.hello());
         let call = Call::HasShard { shard: CATALOGUE_GROUP };
@@ -451,13 +454,13 @@ impl Lifecycle {
         Found::by(itself, anybody)
     }
 
-    /// Asks whoever is at a node's place.
+    /// Sends `call` to whichever node runs at `ordinal`.
     async fn ask_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> Option<Reply> {
         self.answer_at(ordinal, hello, call).await.ok().flatten()
     }
 
-    /// What is answered at a node's place, or why the link failed; nothing where a connection is made, and the answer is late or
-    /// cannot be read.
+    /// Returns the reply from `ordinal`, or the link's error. Returns `None` if it connects but the reply is late or
+    /// unreadable.
     async fn answer_at(&self, ordinal: u32, hello: &Hello, call: &Call) -> io::Result<Option<Reply>> {
         let address = self.local.address_of(ordinal);
         let found = link::find(&*self.local.settings.network, &address).await?;
@@ -470,9 +473,10 @@ impl Lifecycle {
         }
     }
 
-    /// Notes what this node does at its next start, and ends the process for that: no link of before is open then.
+    /// Persists what this node must do at its next start, and exits the process, so that no old link stays open.
     ///
-    /// Both happen though whoever asked is gone: what was only noted would be done at any later start, whoever is back by then.
+    /// Both happen even if the caller is gone. A plan that was only persisted would run at some later start, regardless
+    /// of which nodes are back by then.
     async fn start_again(self: &Arc<Self>, next: Next, why: &'static str) -> Result<(), PlacementRefusal> {
         let stops = || PlacementRefusal::Unavailable("this broker stops".to_owned());
         let this = self.clone();
@@ -481,7 +485,7 @@ impl Lifecycle {
             let with = next.with.clone();
             let noted = this.local.change_identity(|identity| identity.next = Some(next)).await;
             let is_noted = noted.is_ok();
-            // Nobody may wait for it any more.
+            // The caller may be gone.
             let _ = tell.send(noted);
             if is_noted {
                 tokio::join!(sleep(HEARD_WITHIN), this.say_it_goes_on(&with));
@@ -492,7 +496,8 @@ impl Lifecycle {
         noted.map_err(|error| PlacementRefusal::Unavailable(format!("it was not noted: {error}")))
     }
 
-    /// Does what was decided before this node was started: in the catalogue it is alone from here on, or one that has nothing yet.
+    /// Carries out the plan from before the restart: this node is now the catalogue's only member, or a member with an
+    /// empty copy.
     pub(super) async fn begin_next(&self, group: &Group<CatalogueMachine>, next: Next) -> io::Result<()> {
         if !next.with.is_empty() {
             let command =
@@ -502,13 +507,13 @@ impl Lifecycle {
         self.local.change_identity(|identity| identity.next = None).await.map_err(io::Error::other)
     }
 
-    /// Says to a node what became of its cluster, where that went on as the one of this node since.
+    /// Tells `node` what became of its cluster, if this node's cluster was recovered from it.
     pub(crate) fn what_became(&self, cluster_id: &str, node: NodeId, uuid: &str) -> Reply {
         let own = self.local.identity().membership.filter(|own| own.is_later_than(cluster_id));
         let Some(own) = own else { return self.whether_it_goes_on(cluster_id) };
         let is_node = self.catalogue.read(|catalogue| {
             let record = catalogue.records.nodes.get(&node).filter(|record| record.uuid == uuid && !record.replaced);
-            // A copy that is being filled may be of before.
+            // A copy that is still catching up may predate the recovery.
             (catalogue.records.cluster_id == own.cluster_id).then_some(record.is_some())
         });
         let is_current = self.catalogue.replica.get().is_some_and(|open| open.currency.is_current());
@@ -523,7 +528,7 @@ impl Lifecycle {
     async fn ask_others(&self) -> Vec<Reply> {
         let identity = self.local.identity();
         let Some(membership) = identity.membership else { return Vec::new() };
-        // They take no node of before for one of theirs.
+        // They would reject a node from before the recovery.
         let hello = Hello { cluster_id: String::new(), node: 0, ..self.peers.hello() };
         let (cluster_id, node) = (membership.cluster_id, membership.node);
         let call = Call::WhatBecame { cluster_id, node, uuid: identity.uuid };
@@ -532,11 +537,11 @@ impl Lifecycle {
         asked.into_iter().flatten().collect()
     }
 
-    /// Asks again and again, while this node has no majority, whether its cluster went on without one, and follows it.
+    /// While this node has no quorum, keeps asking whether its cluster was recovered, and follows the recovery if so.
     pub(super) async fn ask_what_became(self: Arc<Self>) {
         let mut left = 0;
         while !self.local.is_stopping() {
-            // As long as a new voter is waited for that is away.
+            // The same time as the wait for an unreachable new voter.
             sleep(self.local.settings.timing.away).await;
             let is_current = self.catalogue.replica.get().is_some_and(|open| open.currency.is_current());
             let became = if is_current { None } else { self.ask_others().await.into_iter().find(has_gone_on) };
@@ -570,7 +575,7 @@ impl Lifecycle {
         }
     }
 
-    /// Has the next start set the data of this node aside, which is none of its cluster any more, and ends the process for that.
+    /// Marks the data to be set aside at the next start and exits the process, because this node is no longer a member.
     async fn leave_data(&self) -> Result<(), PlacementRefusal> {
         let why = "as a person decided, the cluster went on without this broker: what it has is of before";
         let noted = self.note_left(why).await;
@@ -582,7 +587,7 @@ impl Lifecycle {
     async fn note_left(&self, why: &str) -> io::Result<()> {
         let directory =
             Directory { disk: self.local.settings.disk.clone(), path: self.local.settings.directory.clone() };
-        // All of it, and no file.
+        // This refers to the whole directory, not to a file.
         let damage = Damage { path: directory.path.clone(), offset: 0, problem: why.to_owned() };
         let noted = task::blocking(move || {
             let earlier = directory.record()?;

@@ -1,4 +1,4 @@
-//! What follows damage: this node is filled by the others, and then done with what was set aside.
+//! Recovery from damage: the peers refill this node, which then no longer needs the data that it set aside.
 
 use std::sync::{PoisonError, atomic::Ordering};
 
@@ -7,16 +7,16 @@ use ferrymq_replication::task;
 use super::{Lifecycle, ShardView};
 use crate::data::Directory;
 
-/// Whether a node has all that it is to have, and no shard may be left only in what it set aside. Where a shard is placed does not
-/// tell that: it is placed elsewhere long before it is there, and only its leader says that others have it.
+/// Whether `node` has all its replicas in sync, and no shard can exist only in the data that it set aside. Placement
+/// does not show that: it changes long before the data has moved, and only the leader can confirm that other nodes have
+/// the shard.
 fn is_healed(node: u64, shards: &[ShardView]) -> bool {
     let is_filled = |shard: &ShardView| !shard.placed_on.contains(&node) || shard.in_sync.contains(&node);
     shards.iter().all(|shard| shard.leader.is_some() && is_filled(shard))
 }
 
 impl Lifecycle {
-    /// After damage: once this node has all that it is to have, and every shard has a leader, what was set aside is not needed any
-    /// more.
+    /// Clears away the data that was set aside after damage, once this node is refilled and every shard has a leader.
     pub(super) async fn finish_refill(&self) {
         let damage = self.local.damage.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(damage) = damage.filter(|_| self.was_ready.load(Ordering::Relaxed)) else { return };

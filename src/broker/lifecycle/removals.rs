@@ -1,18 +1,18 @@
 //! Shards whose data is being removed from this node.
 //!
-//! A mark is written first, which waits for as long as the disk is full. Upkeep does not wait with it: it may be what empties
-//! this node.
+//! A removal first writes a marker, which blocks while the disk is full. The reconcile loop must not wait for that,
+//! because it may be what drains this node.
 
 use std::collections::BTreeMap;
 
 use tokio::task::AbortHandle;
 
-/// The tasks that remove shards, one for each at most.
+/// The removal tasks, at most one per shard.
 #[derive(Default)]
 pub(crate) struct Removals(BTreeMap<u32, AbortHandle>);
 
 impl Removals {
-    /// A task has begun to remove a shard.
+    /// Records that `task` has started to remove `shard`.
     pub(crate) fn note(&mut self, shard: u32, task: AbortHandle) {
         self.0.retain(|_, task| !task.is_finished());
         self.0.insert(shard, task);

@@ -1,5 +1,6 @@
-//! Two nodes by which a cluster goes on are two clusters, and neither may have a majority of any shard. The first is started again
-//! for it, and would be taken for gone by the second: so it says what it does, before and after.
+//! If two nodes both recover a cluster, it splits in two, and possibly neither has a quorum of any shard. The first
+//! node restarts to recover, and the second would consider it gone. So it announces the recovery before and after the
+//! restart.
 
 use std::{collections::BTreeSet, sync::PoisonError, time::Duration};
 
@@ -10,13 +11,13 @@ use tokio::time::Instant;
 use super::{Lifecycle, PlacementRefusal};
 use crate::link::{Call, Reply, encode};
 
-/// How long the end of the process waits for a node that is told of it.
+/// How long the exiting process waits for each node that it informs.
 const TOLD_WITHIN: Duration = Duration::from_secs(2);
 /// The longest that a kubelet waits before it starts a container again.
 const BACK_WITHIN: Duration = Duration::from_secs(300);
 
 impl Lifecycle {
-    /// Tells the others of these nodes that the cluster goes on by this one.
+    /// Announces to the other nodes in `with` that this node recovers the cluster.
     pub(super) async fn say_it_goes_on(&self, with: &BTreeSet<NodeId>) {
         let ordinal = self.local.settings.ordinal;
         let mut told = Vec::new();
@@ -26,12 +27,13 @@ impl Lifecycle {
                 told.push(async move { peer.call(encode(&Call::GoesOn { ordinal }), TOLD_WITHIN).await });
             }
         }
-        // It is decided, whoever hears it.
+        // The decision stands whether or not they hear it.
         join_all(told).await;
     }
 
-    /// Says whether the cluster of that name goes on by this node, or is to at its next start. Not where this one only follows, or
-    /// came in since: it may have nothing to go on with, and would keep those that have from it once the first is lost.
+    /// Answers whether this node has recovered `cluster_id`, or will at its next start. A node that only follows, or
+    /// joined later, answers no: it may have no data to recover from, and would block the nodes that do if the first
+    /// one is lost.
     pub(super) fn whether_it_goes_on(&self, cluster_id: &str) -> Reply {
         let identity = self.local.identity();
         let Some(mut own) = identity.membership else { return Reply::NotLeader };
@@ -45,12 +47,13 @@ impl Lifecycle {
         }
     }
 
-    /// Notes that another node has said that the cluster goes on by it.
+    /// Records that another node has announced that it recovers the cluster.
     pub(crate) fn note_rival(&self, ordinal: u32) {
         *self.rival_heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((ordinal, Instant::now()));
     }
 
-    /// Refuses where another node goes on: by these answers to what became of the cluster, or as it has said so lately.
+    /// Refuses if another node is recovering the cluster, according to the replies in `became` or to a recent
+    /// announcement.
     pub(super) fn has_no_rival(&self, became: &[Reply]) -> Result<(), PlacementRefusal> {
         let answered = became.iter().find_map(|reply| match reply {
             Reply::GoesOn { ordinal } => Some(*ordinal),

@@ -1,4 +1,4 @@
-//! What this node needs of its sealed segments is read slowly, so that damage is found while others still have the same: see
+//! Slowly reads the live data in this node's sealed segments, to find damage while other nodes still have a copy: see
 //! decision 0054.
 
 use std::{error::Error, ops::Range, sync::Arc, time::Duration};
@@ -15,31 +15,32 @@ use crate::{
     shard::ScrubFigures,
 };
 
-/// Bytes that are read in a second, at most.
+/// The maximum read rate, in bytes per second.
 const BYTES_A_SECOND: u64 = 4 << 20;
-/// A pause is so many times as long as the step before it, at least: a disk that is slow or busy is left to clients.
+/// The minimum ratio of a pause to the preceding step, so that a slow or busy disk is left to clients.
 const PAUSE_TIMES: u32 = 9;
-/// A step may also have taken long because the process stood still.
+/// Caps that pause, because a step may also be slow when the process stalls.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A place that cannot be read is tried again after so long: a disk may do nothing else while it tries.
+/// Delay before an unreadable location is retried. A disk may block all other I/O while it tries.
 const UNREADABLE_AGAIN: Duration = Duration::from_secs(3600);
-/// How long another node may take to say how it is with its data.
+/// Timeout for asking a peer whether its data is sound.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Segments that must be free beside the journal and a second one: publishers wait where there are fewer.
+/// Segments that must be free in addition to the journal and a second copy of it. With fewer, publishers are blocked.
 const SEGMENTS_FREE: u64 = 4;
-/// A pass goes through every log in so many parts.
+/// The number of parts into which a pass splits each log.
 const PARTS: u64 = 64;
-/// Each run begins so many parts behind the one before: that comes to all of them, and to those far apart first.
+/// Each run starts this many parts after the previous run. The stride reaches every part, and widely spaced ones first.
 const STRIDE: u64 = 39;
 
 /// When a node scrubs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Scrubbing {
-    /// From its start to the first pass.
+    /// Delay from the node's start to the first pass.
     pub first: Duration,
     /// From the end of a pass to the next one.
     pub between: Duration,
-    /// From one look at damage to the next one, before which it is decided whether the data is set aside.
+    /// Interval between two checks of a damaged entry. Before each recheck, the node decides whether to set its data
+    /// aside.
     pub again: Duration,
 }
 
@@ -53,7 +54,7 @@ impl Default for Scrubbing {
     }
 }
 
-/// The parts of these logs, in the order in which a run of a node goes through them.
+/// Splits `logs` into parts, in the order in which the node scrubs them during `run`.
 fn parts(logs: &[(u32, Range<u64>)], run: u64) -> Vec<(u32, Range<u64>)> {
     let mut parts = Vec::new();
     for part in (0..PARTS).map(|turn| (run % PARTS * STRIDE + turn) % PARTS) {
@@ -67,13 +68,13 @@ fn parts(logs: &[(u32, Range<u64>)], run: u64) -> Vec<(u32, Range<u64>)> {
     parts
 }
 
-/// How long nothing is read after so many bytes were, in such a time.
+/// Returns how long to pause after a read of `bytes` that lasted `took`.
 fn pause(bytes: u64, took: Duration) -> Duration {
     let by_rate = Duration::from_millis(bytes.saturating_mul(1000) / BYTES_A_SECOND);
     by_rate.max(took.saturating_mul(PAUSE_TIMES).min(LONGEST_PAUSE))
 }
 
-/// That every shard goes on by itself without the data of a node, which has something of those that are `held`; or why not.
+/// Checks that every shard can continue unaided without the data of `node`, which stores data of the `held` shards.
 fn can_do_without(node: u64, held: &[u32], shards: &[ShardView]) -> Result<(), String> {
     if let Some(left) = held.iter().filter(|id| !shards.iter().any(|shard| shard.id == **id)).min() {
         return Err(format!("what is left of shard {left} is here"));
@@ -91,7 +92,7 @@ fn can_do_without(node: u64, held: &[u32], shards: &[ShardView]) -> Result<(), S
 }
 
 impl Lifecycle {
-    /// Whether another node can count on being filled by this one: all was read, nothing is known to be wrong, and it is not
+    /// Whether another node can rely on this one for a refill: it has completed a pass, knows of no fault, and is not
     /// about to stop.
     pub(crate) fn is_sound(&self) -> bool {
         let ScrubFigures { ended, damaged, unreadable, .. } = *self.replicas.scrub_figures();
@@ -110,7 +111,8 @@ impl Lifecycle {
         }
     }
 
-    /// The entries that a pass goes through, by shard. What comes later is for the next one, or it might never end.
+    /// Returns the entries to scrub in one pass, by shard. Later entries wait for the next pass, or this one might
+    /// never end.
     fn logs_to_scrub(&self) -> Vec<(u32, Range<u64>)> {
         let mut shards: Vec<u32> = self.replicas.all().into_iter().map(|(shard, _)| shard).collect();
         shards.push(CATALOGUE_GROUP);
@@ -125,14 +127,15 @@ impl Lifecycle {
         Some(self.replicas.get(shard)?.group.scrub())
     }
 
-    /// Reads these entries. Stays at one that is wrong until it is right again or is needed no more, or the node ends for it.
+    /// Reads `entries`. Retries a faulty entry until it reads correctly, is no longer needed, or makes the node exit.
     async fn scrub(&self, shard: u32, mut entries: Range<u64>) {
         let (mut ends_node, mut told) = (false, None);
         while !entries.is_empty() {
             let began = Instant::now();
             let Scrubbed { next, bytes, fault } = self.scrub_step(shard, entries.clone(), ends_node).await;
             (entries.start, ends_node) = (next, false);
-            // Before the others are asked, and for as long as it may end for that: of two that find damage, one hears of the other.
+            // Record the damage before asking the peers, and keep it recorded while this node may exit for it. Then, if
+            // two nodes find damage, one of them learns of the other.
             let damaged = self.note_fault(shard, fault.as_ref());
             if damaged {
                 sleep(self.local.settings.scrubbing.again).await;
@@ -149,15 +152,16 @@ impl Lifecycle {
         }
     }
 
-    /// Of a shard that has left, nothing is to be read.
+    /// Reads nothing if the shard has left this node.
     async fn scrub_step(&self, shard: u32, entries: Range<u64>, ends_node: bool) -> Scrubbed {
         let nothing = Scrubbed { next: entries.end, bytes: 0, fault: None };
         let Some(scrub) = self.scrub_of(shard) else { return nothing };
-        // Not by the readers that others share, which would wait behind a bad sector. A panic was reported by its thread.
+        // Avoid the shared readers, whose other users would wait behind a bad sector. A panic was reported by its
+        // thread.
         task::blocking(move || scrub.step(entries, ends_node)).await.unwrap_or(nothing)
     }
 
-    /// Notes what the pass stands at, and tells of it once; gives whether that is damage.
+    /// Records the current fault, if any, and logs it once. Returns whether it is damage.
     pub(crate) fn note_fault(&self, shard: u32, fault: Option<&ReadError>) -> bool {
         let damaged = matches!(fault, Some(ReadError::Damaged { .. }));
         let mut figures = self.replicas.scrub_figures();
@@ -173,7 +177,7 @@ impl Lifecycle {
         damaged
     }
 
-    /// That nothing is lost and nothing waits where this node sets all of its data aside now; or why not.
+    /// Checks that nothing would be lost or blocked if this node set all its data aside now.
     async fn may_set_aside(&self) -> Result<(), String> {
         let margin = SEGMENTS_FREE * self.local.settings.journal.segment_bytes;
         let wanted = self.local.store.journal_statistics().capacity_bytes + margin;
@@ -182,7 +186,7 @@ impl Lifecycle {
         }
         let (own, view) = (self.local.id(), self.cluster_view().await?);
         can_do_without(own, &self.local.store.groups(), &view.shards)?;
-        // Whoever fills this node reads all that it has, and would end at damage of its own.
+        // A node that refills this one reads all of its own data, and would exit if that is damaged too.
         for other in &view.nodes {
             if other.id != own && !self.says_it_is_sound(other.id).await {
                 return Err(format!("broker {} does not say that it has scrubbed and found nothing", other.ordinal));

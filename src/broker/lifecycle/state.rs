@@ -1,4 +1,4 @@
-//! What the steps of a node's life share.
+//! State shared by all lifecycle tasks of a node.
 
 use std::{
     collections::BTreeSet,
@@ -23,13 +23,13 @@ pub(crate) struct Lifecycle {
     pub(super) sessions: Arc<Sessions>,
     pub(super) backups: Arc<Backups>,
     pub(super) was_ready: AtomicBool,
-    /// It was in no cluster when it was started.
+    /// The node was not in a cluster when it started.
     pub(super) came_without_cluster: bool,
-    /// Shards that this node leads are filled elsewhere one at a time, each in its turn: what clients do goes on meanwhile.
+    /// Lets this leader fill new replicas for one shard at a time, so that client traffic continues.
     pub(super) turns_to_fill: Semaphore,
-    /// The nodes with which the cluster would have gone on, by the last dry run of a recovery.
+    /// The surviving nodes that the last dry run of a recovery found.
     pub(super) left_at_dry_run: Mutex<BTreeSet<NodeId>>,
-    /// The ordinal of the node that said last that the cluster goes on by it, and when.
+    /// The ordinal of the last node that announced it is recovering the cluster, and when it did.
     pub(super) rival_heard: Mutex<Option<(u32, Instant)>>,
 }
 

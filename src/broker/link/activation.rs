@@ -1,4 +1,4 @@
-//! What nodes tell each other of single active consumers.
+//! The data that nodes exchange about single active consumers.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Activation {
     pub(crate) term: u64,
-    /// Counts within the term.
+    /// A sequence number within the term.
     pub(crate) number: u64,
 }
 

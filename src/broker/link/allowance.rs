@@ -1,4 +1,5 @@
-//! Bounds what clients put on a link without a window of its own, so that they neither fill it nor hold up deliveries for long.
+//! Limits client traffic that has no credit window of its own, so that it neither fills a link nor delays deliveries
+//! for long.
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ impl Allowance {
         Self(Arc::new(Semaphore::new(MOST_BYTES as usize)))
     }
 
-    /// Waits for room, and encodes a message only then. The room is free again when the link drops the result.
+    /// Waits until `size` bytes are free, and only then encodes the message. The bytes are released when the link drops
+    /// the result.
     pub(super) async fn charge(&self, size: usize, encode: impl FnOnce() -> Bytes) -> Option<Bytes> {
         let size = u32::try_from(size).unwrap_or(u32::MAX).min(MOST_BYTES);
         let permit = self.0.clone().acquire_many_owned(size).await.ok()?;

@@ -1,5 +1,5 @@
-//! What nodes ask and tell each other. Postcard, by position: variants and fields are only ever added at the end; what
-//! carries messages is written by hand, so that bodies are not copied.
+//! The calls and messages between nodes. Postcard encodes by position, so variants and fields are only ever added at
+//! the end. Types that carry client messages are encoded by hand, so that bodies are not copied.
 
 use bytes::{Bytes, BytesMut};
 use ferrymq_core::{ByteString, LogPosition};
@@ -13,74 +13,80 @@ use crate::{
     gateway::{Deletion, Only},
 };
 
-/// Bytes that an earlier version may leave out at the end.
+/// Maximum number of trailing bytes that an earlier version may omit.
 const LEFT_OUT: usize = 16;
-/// Messages that are claimed in one frame. Who reads it holds up their shard for as long as that takes.
+/// Maximum number of messages claimed in one frame. The receiver blocks their shard while it processes the frame.
 pub(crate) const CLAIMED_TOGETHER: usize = 50_000;
 
-/// Asked, and answered by a [`Reply`].
+/// A request to a node, answered by a [`Reply`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Be this node of the cluster that is being formed.
+    /// Makes the receiver member `node` of the cluster that is being formed.
     Adopt { cluster_id: String, node: u64, uuid: String, peers: Vec<(u64, u32)> },
-    /// Take me in.
+    /// Asks to join the cluster.
     Join { ordinal: u32, uuid: String, zone: Option<String>, version: String },
-    /// Propose a command of the catalogue; where an entry is named, only if its subject is as it was at that one. An earlier
-    /// version names none, and proposes in any case.
+    /// Proposes a catalogue command. If `seen` is set, only if the command's subject is unchanged since that entry. An
+    /// earlier version sends no `seen`, and proposes unconditionally.
     Propose { command: Vec<u8>, seen: Option<u64> },
-    /// How many messages and consumers do these queues of a shard that you lead have? For a client, that is not answered
-    /// while no majority answers you; an earlier version does not say whom it is for.
+    /// Asks the shard's leader for the message and consumer counts of `queues`. With `for_client`, the leader returns
+    /// no counts while no majority answers it. An earlier version omits `for_client`.
     Count { shard: u32, queues: Vec<u64>, for_client: bool },
     /// Attach a consumer.
     Attach { shard: u32, attachment: Attachment },
-    /// Hand out one message to the get of this number; the same one where it asks again. One that has more bytes than there
-    /// is room for is kept for it, and not sent; 0 is room for any. Not where you lead in a later term than this one:
-    /// another leader may have answered that get since. An earlier version names none, which is 0.
+    /// Takes one message for get `number`; a retry receives the same message. A message larger than `room` bytes is
+    /// reserved for the get but not sent; 0 means no limit. Refused if the leader's term is later than `term`, because
+    /// another leader may have answered the get since. An earlier version omits `term`, which reads as 0.
     Get { shard: u32, queue: u64, number: u64, again: bool, room: u64, term: u64 },
-    /// Remove every message that is ready; of these numbers, from the first to the last, as many as you get to within a second.
-    /// Where they are all that can be, only say which there are; an earlier version begins to remove them. A still earlier one
-    /// names none, and waits for all.
+    /// Removes the ready messages in the inclusive range `numbers`, as many as possible within a second. If the range
+    /// is unbounded, the leader only returns the actual range; an earlier version starts removing. A still earlier
+    /// version sends no range, and waits for the whole purge.
     Purge { shard: u32, queue: u64, numbers: Option<(u64, u64)> },
-    /// What of the shards that you lead?
+    /// Asks for a report on the shards that the receiver leads.
     Report,
     /// Up to where have you applied the catalogue's log?
     CatalogueIndex,
-    /// Which message is at this position of a log of a shard that you lead?
+    /// Asks the shard's leader which message is at `position` in a log.
     FindInLog { shard: u32, queue: u64, position: LogPosition },
-    /// What follows in a log of a shard of which you have a replica? Waits so many milliseconds while there is nothing.
-    /// Answered by a [`LogBatch`](crate::shard::LogBatch).
+    /// Reads a log from the receiver's replica, starting at `from`. Waits up to `wait` milliseconds if there is nothing
+    /// to read. Answered by a [`LogBatch`](crate::shard::LogBatch).
     ReadLog { shard: u32, queue: u64, from: u64, wait: u32 },
-    /// Am I no member any more of a shard that you lead?
+    /// Asks the shard's leader whether the caller is no longer a member of the shard.
     Leave { shard: u32 },
-    /// How far is a shard that you lead in this step of this backup? It is begun where it is not.
+    /// Asks the shard's leader for its progress in `step` of `backup`. Starts the step if it has not started.
     BackUpShard { shard: u32, backup: String, step: BackupStep },
-    /// Delete a queue of a shard that you lead, if it may go.
+    /// Asks the shard's leader to delete a queue, if the conditions in `only` hold.
     DeleteQueue { shard: u32, queue: u64, only: Only },
-    /// Is this session of this run of yours open?
+    /// Asks whether `session` of the receiver's run `run` is open.
     HasSession { run: u64, session: u64 },
-    /// Do you have anything of this shard?
+    /// Asks whether the receiver has any data of `shard`.
     HasShard { shard: u32 },
-    /// What became of this cluster, of which I am this node?
+    /// Asks what became of the cluster in which the caller is `node`.
     WhatBecame { cluster_id: String, node: u64, uuid: String },
-    /// This queue of a shard that you lead is declared again: keep it, where its last consumer was lost. From level 3 on.
+    /// Tells the shard's leader that a queue was redeclared, so that it keeps the queue if its last consumer was lost.
+    /// From level 3 on.
     Renew { shard: u32, queue: u64 },
-    /// With whom are you linked both ways? An earlier version refuses that.
+    /// Asks which nodes the receiver is linked with in both directions. An earlier version refuses this call.
     Linked,
-    /// This auto-delete queue of a shard that you lead has a consumer: note that it goes with its last one. From level 3 on.
+    /// Tells the shard's leader that an auto-delete queue has a consumer, and so must be deleted when its last one
+    /// leaves. From level 3 on.
     NoteConsumer { shard: u32, queue: u64 },
-    /// Have you scrubbed all of your data, and know of nothing wrong with it? An earlier version refuses that.
+    /// Asks whether the receiver has scrubbed all its data and knows of no damage. An earlier version refuses this
+    /// call.
     IsSound,
-    /// Were you removed or replaced, by all of your catalogue's log, committed or not? An earlier version refuses that.
+    /// Asks whether the receiver was removed or replaced, according to its whole catalogue log, committed or not. An
+    /// earlier version refuses this call.
     WasRemoved,
-    /// Are you in step with a majority of the catalogue? An earlier version refuses that.
+    /// Asks whether the receiver is in sync with a majority of the catalogue. An earlier version refuses this call.
     IsCurrent,
-    /// The cluster goes on by me, and I am started again for that: do not take me for gone. An earlier version refuses that.
+    /// Announces that the cluster is being recovered from the caller, which restarts for that and must not be treated
+    /// as gone. An earlier version refuses this call.
     GoesOn { ordinal: u32 },
-    /// Are you still committing this transaction? From level 9 on.
+    /// Asks whether the receiver is still committing transaction `id`. From level 9 on.
     HasTransaction { id: TransactionId },
-    /// Does a channel of yours take direct replies at this address? An earlier version refuses that.
+    /// Asks whether a channel on the receiver accepts direct replies at `address`. An earlier version refuses this
+    /// call.
     HasReplyAddress { virtual_host: String, address: String },
-    /// How many connections and channels do these accounts have at your node? From level 9 on.
+    /// Asks how many connections and channels `accounts` have on the receiver. From level 9 on.
     Usage { accounts: Vec<Account> },
     /// Answer when the present dead letters of this queue of a shard that you lead have arrived; after a short wait, as if you did
     /// not lead. From level 9 on.
@@ -92,7 +98,8 @@ pub(crate) enum Call {
 }
 
 impl Call {
-    /// The shard and the one queue that this is about: asked of a queue that was deleted, it is answered by [`Reply::Gone`].
+    /// Returns the shard and queue if this call is about a single queue. If that queue was deleted, the answer is
+    /// [`Reply::Gone`].
     pub(crate) fn queue(&self) -> Option<(u32, QueueId)> {
         let (shard, queue) = match self {
             Self::Count { shard, queues, .. } => match queues[..] {
@@ -118,25 +125,26 @@ pub(crate) enum Reply {
     Done,
     /// This node is in no cluster.
     NotFormed,
-    /// You are this node of this cluster, or are it still, and the cluster is called so by now; these are its nodes.
+    /// The caller has joined as `node`, or is still that member. `cluster_id` is the cluster's current id, and `peers`
+    /// are its nodes.
     Joined {
         cluster_id: String,
         node: u64,
         peers: Vec<(u64, u32)>,
     },
-    /// This node does not lead what was asked for.
+    /// This node does not lead the group that the call was for.
     NotLeader,
     /// A command was applied, at this index.
     Answer {
         index: u64,
         answer: Vec<u8>,
     },
-    /// In the order in which they were asked for.
+    /// The counts of the queues, in request order.
     Counts(Vec<QueueCounts>),
-    /// Whether the consumer is attached; where not, another has the queue for itself.
+    /// Whether the consumer is attached. If not, another consumer has exclusive use of the queue.
     Attached(bool),
     Got(Option<GetReply>),
-    /// So many messages have gone; where there are numbers left, they are to be asked for.
+    /// The number of messages removed. If a range is `left`, the caller must request it next.
     Purged {
         messages: u64,
         left: Option<(u64, u64)>,
@@ -147,23 +155,23 @@ pub(crate) enum Reply {
     },
     /// Applied up to this index.
     Index(u64),
-    /// The message of this number.
+    /// The number of the message that was found.
     Found(u64),
-    /// Whether the one who asked is no member of the shard, or of the cluster, and is not to be one.
+    /// Whether the caller is not a member of the shard, or of the cluster, and is not meant to become one.
     Left(bool),
-    /// How far a shard is in a backup.
+    /// A shard's progress in a backup.
     ShardBackup(ShardBackup),
     /// The queue was deleted.
     Gone,
-    /// What became of a queue that was to be deleted.
+    /// The outcome of a queue deletion.
     Deletion(Deletion),
     /// Whether a session, or a reply address, is open.
     Session {
         open: bool,
     },
-    /// Whether there is anything of a shard; and whether no majority of it can come back, by what there is. Then term and index of
-    /// the last entry of its log, zeros where there is none; and who votes, as far as that says. Then the last entry that it had when
-    /// it let go of the shard; zeros where it never did, or is of an earlier version.
+    /// `there`: the node has data of the shard. `stuck`: judging by that data, no majority can come back. `last`: term
+    /// and index of the last log entry, or zeros if there is none. `sides`: the voters according to that log. `had`:
+    /// the node's last entry when it dropped the shard; zeros if it never did, or runs an earlier version.
     Shard {
         there: bool,
         stuck: bool,
@@ -171,24 +179,26 @@ pub(crate) enum Reply {
         sides: Vec<Vec<u64>>,
         had: (u64, u64),
     },
-    /// The message that a get took has so many bytes, which is more than there is room for.
+    /// The message that a get took has size `bytes`, which exceeds the get's `room`.
     NoRoom {
         bytes: u64,
     },
-    /// You are not taken in: this cluster has a higher level than you support.
+    /// The join is refused: the cluster's level is higher than the caller supports.
     TooOld,
-    /// With these, and I am one of them; none where I take no leadership. In reserve, I take only what a leader cannot keep.
+    /// The nodes that this node is linked with, itself included; empty if it accepts no leadership. While `in_reserve`,
+    /// it accepts only leadership that another leader cannot keep.
     Linked {
         nodes: Vec<u64>,
         in_reserve: bool,
     },
-    /// Whether all was scrubbed, and nothing is known to be wrong.
+    /// Whether all data was scrubbed, and no damage is known.
     Sound(bool),
-    /// Whether the one who was asked was removed from the cluster.
+    /// Whether the answering node was removed from the cluster.
     Removed(bool),
-    /// Whether the one who was asked is in step with a majority of the catalogue.
+    /// Whether the answering node is in sync with a majority of the catalogue.
     Current(bool),
-    /// The cluster goes on by me; what becomes of you cannot be said yet. To an earlier version this is no answer.
+    /// The cluster is being recovered from the answering node, and what becomes of the caller is not known yet. An
+    /// earlier version treats this as no answer.
     GoesOn {
         ordinal: u32,
     },
@@ -202,7 +212,7 @@ pub(crate) enum Reply {
     Remaining(u64),
 }
 
-/// A consumer, as it is attached.
+/// The parameters for attaching a consumer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Attachment {
     pub(crate) queue: u64,
@@ -213,7 +223,7 @@ pub(crate) struct Attachment {
     pub(crate) exclusive: bool,
 }
 
-/// A queue, counted.
+/// The message and consumer counts of a queue.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QueueCounts {
     pub(crate) ready: u64,
@@ -231,8 +241,8 @@ pub(crate) struct GetReply {
     pub(crate) remaining: u64,
 }
 
-/// A shard, as its leader sees it. While its members are being changed there is one for the voters before and one for those
-/// after, of whom each side needs a majority.
+/// A shard, as its leader sees it. During a membership change there is one report for the old voters and one for the
+/// new; each set needs its own majority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ShardReport {
     pub(crate) shard: u32,
@@ -241,24 +251,25 @@ pub(crate) struct ShardReport {
     pub(crate) messages: u64,
 }
 
-/// What a node's consumers hold of a shard: told to each new leader, and to one that doubts what it knows of them.
+/// What a node's consumers hold of a shard. Sent to each new leader, and to a leader that requests a resync.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Claims {
-    /// The epoch of that leader that this answers.
+    /// The leader's resync epoch that this report answers.
     pub(crate) epoch: u64,
     pub(crate) attachments: Vec<Attachment>,
-    /// But for what was told before, by [`Notice::Holds`].
+    /// The unsettled messages, except those already sent in [`Notice::Holds`].
     pub(crate) held: Vec<HeldBy>,
-    /// Gets that are under way.
+    /// Gets in flight.
     pub(crate) getting: Vec<u64>,
-    /// What is under way to consumers, by their numbers: as much less may be sent to them.
+    /// Deliveries in flight, by consumer number. They reduce the consumer's credit.
     pub(crate) under_way: Vec<(u64, Window)>,
-    /// Consumers that are there, and not among the attachments: none of them has left its queue. An earlier version names none.
+    /// Consumers that exist but are not in `attachments`. None of them has left its queue. An earlier version sends
+    /// none.
     pub(crate) attaching: Vec<u64>,
 }
 
 impl Claims {
-    /// Takes off what is held beyond one frame, in parts that are to be told before the rest.
+    /// Splits off the part of `held` that does not fit into one frame. The returned parts must be sent before the rest.
     pub(crate) fn take_parts(&mut self) -> Vec<Vec<HeldBy>> {
         let (mut parts, mut part, mut messages) = (Vec::new(), Vec::new(), 0);
         for held in std::mem::take(&mut self.held) {
@@ -274,18 +285,19 @@ impl Claims {
     }
 }
 
-/// What one consumer or get holds of a queue: the queue's number, its own, and at most [`CLAIMED_TOGETHER`] messages.
+/// The unsettled messages of one consumer or get: the queue's number, the holder's number, and at most
+/// [`CLAIMED_TOGETHER`] messages.
 pub(crate) type HeldBy = (u64, u64, Vec<Claimed>);
 
 /// A message that a consumer holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Claimed {
     pub(crate) holding: Unsettled,
-    /// The consumer gave it back since, and it is not known whether it is back.
+    /// The consumer has requeued the message, but the requeue is not known to have taken effect.
     pub(crate) given_back: bool,
 }
 
-/// What a node has too little of, so that publishers wait.
+/// The resource that a node is short of, which blocks publishers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Shortage {
     Memory,
@@ -293,7 +305,7 @@ pub(crate) enum Shortage {
 }
 
 impl Shortage {
-    /// As RabbitMQ calls it.
+    /// Returns RabbitMQ's name for the resource.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Memory => "memory",
@@ -302,13 +314,13 @@ impl Shortage {
     }
 }
 
-/// Told, and not answered.
+/// A one-way notification.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// I lead these shards, in these terms.
-    /// `epoch` counts how often what you hold was released or doubted: tell anew what your consumers hold where it changes.
-    /// `time` is that of my clock, in milliseconds since 1970; 0 where it is not told.
-    /// `is_short_of_memory` tells that also where the `alarm` is for my disk; an earlier version leaves it out.
+    /// The shards that the sender leads, with their terms. `epoch` counts how often the receiver's unsettled deliveries
+    /// were released or marked as possibly lost; when it changes, the receiver must resync. `time` is the sender's
+    /// clock in milliseconds since 1970, or 0 if omitted. `is_short_of_memory` reports a memory shortage even if
+    /// `alarm` is for the disk; an earlier version omits it.
     Leads {
         shards: Vec<(u32, u64)>,
         alarm: Option<Shortage>,
@@ -317,40 +329,43 @@ pub(crate) enum Notice {
         time: u64,
         is_short_of_memory: bool,
     },
-    /// What became of the requests of your run: each took effect, or another one is wanted first.
+    /// The outcomes of requests of the receiver's run: each was applied, or another request is expected first.
     Outcomes { shard: u32, run: u64, outcomes: Vec<(u64, Option<u64>)> },
-    /// What my consumers hold, for the leader of this term.
+    /// What the sender's consumers hold, for the leader of `term`.
     Claims { shard: u32, term: u64, claims: Claims },
-    /// A consumer goes.
+    /// Detaches a consumer.
     Detach { shard: u32, queue: u64, consumer: u64 },
-    /// A consumer has passed on so many.
+    /// Returns credit for `deliveries` messages that a consumer has passed on.
     Grant { shard: u32, queue: u64, consumer: u64, deliveries: u32 },
     /// A consumer's queue is gone.
     Gone { consumer: u64 },
-    /// What I told you, or you gave to a get of mine, may be lost: doubt what you know of me.
+    /// The sender's earlier messages, or answers to its gets, may be lost. The receiver must request a resync.
     Doubt,
-    /// The first entry of each of these groups that is not archived: I lead them.
+    /// The first unarchived entry of each listed group. The sender leads these groups.
     Archived { shards: Vec<(u32, u64)> },
-    /// A request of your run took effect, but for what it had for these queues: they are gone.
+    /// A request of the receiver's run was applied, except for its commands for `queues`, which no longer exist.
     Missed { shard: u32, run: u64, sequence: u64, queues: Vec<QueueId> },
-    /// The get of this number is given up: what it took goes back.
+    /// Get `number` was abandoned, so the message that it took is requeued.
     GaveUp { shard: u32, queue: u64, number: u64 },
-    /// A consumer may hold so many from now on.
+    /// Changes a consumer's prefetch limit.
     Limit { shard: u32, queue: u64, consumer: u64, prefetch: Option<u16> },
-    /// Some of what my consumers hold, for the leader of this term, who is to wait for more; [`Notice::Claims`] is the last.
+    /// Part of what the sender's consumers hold. The leader of `term` must wait for more; [`Notice::Claims`] is the
+    /// last part.
     Holds { shard: u32, term: u64, held: Vec<HeldBy> },
-    /// Nothing of your run takes effect: a later one is known.
+    /// No request of the receiver's run is applied, because a later run is known.
     Earlier { shard: u32, run: u64, than: u64 },
-    /// A request of your run took effect, and commands of it have results. No entry up to its own is stamped after `time`. From level 9 on.
+    /// A request of the receiver's run was applied, and some of its commands have results. No entry up to the request's
+    /// own is stamped after `time`. From level 9 on.
     Answered { shard: u32, run: u64, sequence: u64, missed: Vec<QueueId>, results: Vec<CommandResult>, time: u64 },
-    /// A consumer of yours is the single active one of its queue. From level 9 on.
+    /// A consumer on the receiver is now the single active consumer of its queue. From level 9 on.
     Activated { consumer: u64, activation: Activation },
-    /// These consumers of mine were active, for the leader of this term; [`Notice::Claims`] follows. From level 9 on.
+    /// Tells the leader of `term` which of the sender's consumers were active; [`Notice::Claims`] follows. From level 9
+    /// on.
     WereActive { shard: u32, term: u64, consumers: Vec<ActiveConsumer> },
 }
 
 impl Notice {
-    /// What tells a node what became of requests of its run.
+    /// Builds the notices that report the outcomes of a run's requests to its node.
     pub(crate) fn of_outcomes(
         shard: u32,
         run: u64,
@@ -376,16 +391,17 @@ impl Notice {
     }
 }
 
-/// Told, and not answered: with messages, or without.
+/// A one-way message between nodes. It may carry client messages.
 #[derive(Debug)]
 pub(crate) enum Tell {
-    /// A request for a shard that you lead, to be stamped no earlier than `time`. Below level 9 that is 0, and is not sent.
+    /// A request for the shard's leader, to be stamped no earlier than `time`. Below level 9, `time` is 0 and is not
+    /// sent.
     Submit { shard: u32, request: Request, time: u64 },
-    /// Messages for a consumer of yours.
+    /// Messages for a consumer on the receiver.
     Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Vec<(Unsettled, Bytes)> },
-    /// A direct reply for a channel of yours, encoded. From level 9 on.
+    /// An encoded direct reply for a channel on the receiver. From level 9 on.
     Reply { virtual_host: ByteString, message: Bytes },
-    /// The rest.
+    /// Any other one-way message.
     Notice(Notice),
 }
 
@@ -468,13 +484,13 @@ impl Tell {
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Bytes {
-    // Only what cannot be held in memory would fail here; an empty answer is refused by whoever reads it.
+    // This fails only for a value that does not fit in memory. The receiver rejects an empty answer.
     postcard::to_allocvec(value).map(Bytes::from).unwrap_or_default()
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
-    // A node that does not know of what was added at the end leaves it out: that is 0, or none. But it says what
-    // kind of message it is: no bytes at all would be read as the first kind, which of answers is `Done`.
+    // An older node omits fields that were added at the end; they decode as 0 or `None`. But the variant tag is
+    // required: padded empty input would decode as the first variant, which for replies is `Done`.
     let ends_early = |error| match error {
         postcard::Error::DeserializeUnexpectedEnd if !bytes.is_empty() => {
             postcard::from_bytes(&[bytes, &[0; LEFT_OUT]].concat())

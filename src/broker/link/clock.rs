@@ -1,4 +1,4 @@
-//! What time it is, as the brokers agree: the clock of one may be wrong, and what is too old is deleted by it.
+//! The time that the brokers agree on. Data is deleted by age, and a single broker's clock may be wrong.
 
 use std::{
     collections::BTreeMap,
@@ -12,15 +12,17 @@ use tokio::time::Instant;
 use super::Peers;
 use crate::majority::is_majority;
 
-/// Clocks that seem to differ by fewer milliseconds count as one: what they say takes a while to come.
+/// Clocks that appear to differ by less than this many milliseconds count as equal, because time reports take a while
+/// to arrive.
 const SAME: i64 = 10_000;
-/// A clock that tells a time so many milliseconds before its last one was put back. By less, two tasks may have passed each other.
+/// A clock was set back if it reports a time at least this many milliseconds before its previous report. A smaller step
+/// may be a race between two tasks.
 const PUT_BACK: u64 = 1000;
-/// A time that was told counts against those that come later than it did for at least so long, and for twice that at most while
-/// more are told: they may be those of a clock that was put back unseen.
+/// A time report outweighs more delayed ones for at least this long, and at most twice as long while reports keep
+/// arriving: the seemingly delayed ones may come from a clock that was set back unnoticed.
 const REMEMBERED: Duration = Duration::from_secs(5 * 60);
 
-/// A time that a node told, and when it came by a clock that nobody sets: this one's own time of day may jump.
+/// A time that a node reported, and its arrival on the monotonic clock, because the local wall clock may jump.
 #[derive(Debug, Clone, Copy)]
 struct Told {
     time: u64,
@@ -28,25 +30,25 @@ struct Told {
 }
 
 impl Told {
-    /// What that node's clock says now, less the time that this was on its way.
+    /// Returns the current time on that node's clock, minus this report's transit time.
     fn now(self) -> u64 {
         self.time.saturating_add(u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// The one that was on its way for less long.
+    /// Returns the report with the shorter transit time.
     fn or_quicker(self, other: Self) -> Self {
         if other.now() > self.now() { other } else { self }
     }
 }
 
-/// What is known of another node's clock. What it tells can wait behind messages for minutes, and never comes too early.
+/// The estimate of a peer's clock. Its reports can be queued behind messages for minutes, but never arrive early.
 #[derive(Debug)]
 struct Heard {
     last: Told,
-    /// The quickest of what came from `since` on.
+    /// The least delayed report in the period that began at `since`.
     quickest: Told,
     since: Instant,
-    /// The same, of the period before.
+    /// The least delayed report of the previous period.
     quickest_before: Told,
 }
 
@@ -56,11 +58,12 @@ impl Heard {
     }
 
     fn learn(&mut self, told: Told) {
-        // What is told keeps its order, however late it is: this clock was put back.
+        // Reports arrive in order, however late, so this clock was set back.
         if self.last.time.saturating_sub(told.time) >= PUT_BACK {
             *self = Self::first(told);
         } else if self.since.elapsed() >= REMEMBERED {
-            // Only one period ends, however long nothing came: what comes first after that may have waited all the time.
+            // Advance by only one period, however long the silence was: the first report after it may have been delayed
+            // all that time.
             *self = Self { quickest_before: self.quickest, ..Self::first(told) };
         } else {
             self.last = told;
@@ -68,18 +71,18 @@ impl Heard {
         }
     }
 
-    /// What the clock says now, where all that seems to be behind was only late.
+    /// Returns the clock's current time, assuming that reports which seem behind were only delayed.
     fn latest(&self) -> u64 {
         self.quickest.or_quicker(self.quickest_before).now()
     }
 }
 
-/// What other nodes told of their time.
+/// The times that peers have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks(Mutex<BTreeMap<NodeId, Heard>>);
 
 impl Clocks {
-    /// A node told its time; 0 where it did not.
+    /// Records the time that `node` reported. 0 means that it reported none.
     pub(crate) fn learn(&self, node: NodeId, time: u64) {
         if time > 0 {
             let told = Told { time, at: Instant::now() };
@@ -88,9 +91,9 @@ impl Clocks {
         }
     }
 
-    /// By how many milliseconds the clocks of most nodes are ahead of this one's, which says `own`, at least and at most: of two
-    /// that differ it is not known which is right, nor whether one that seems to have fallen behind is only heard late. None while
-    /// too few of them are known.
+    /// Returns a lower and an upper bound, in milliseconds, on how far the majority's clocks are ahead of the local
+    /// time `own`. It is a range because either of two differing clocks may be right, and a clock that seems behind may
+    /// only have delayed reports. Returns `None` while too few clocks are known.
     fn agreed(&self, others: &[NodeId], own: u64) -> Option<(i64, i64)> {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::BelieveOwnClock.is_set() {
@@ -109,7 +112,8 @@ impl Clocks {
         is_majority(clocks, others.len() + 1).then_some(middle)
     }
 
-    /// The latest time that the clocks of most of all nodes are known to have reached: most of those that are known may be few.
+    /// Returns the latest time that a majority of all nodes' clocks is known to have reached. A majority of only the
+    /// known clocks could be too few.
     fn reached(&self, others: &[NodeId], own: u64) -> Option<u64> {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::BelieveOwnClock.is_set() {
@@ -126,37 +130,38 @@ impl Clocks {
 }
 
 impl Peers {
-    /// Milliseconds since 1970, by the clocks of most nodes, and not later than it is; none while it is not known what these
-    /// say. What is deleted too late by that does no harm.
+    /// Returns a lower bound on the majority's time, in milliseconds since 1970, or `None` while too few clocks are
+    /// known. It may delay a deletion, which is harmless.
     pub(crate) fn time(&self) -> Option<u64> {
         let own = task::time_of_day();
         let (least, _) = self.clocks.agreed(&self.others(), own)?;
         Some(own.saturating_add_signed(least))
     }
 
-    /// The same, but earlier where the clocks that are not known could make it so. That is too careful for what is put in order by
-    /// its time: one clock that is behind can decide it.
+    /// Like `time`, but assumes that the unknown clocks are behind. That is too conservative for ordering by time: a
+    /// single clock that is behind can decide the result.
     pub(crate) fn time_to_trim_by(&self) -> Option<u64> {
         self.clocks.reached(&self.others(), task::time_of_day())
     }
 
-    /// By how many milliseconds what entries are stamped with is ahead of this node's clock; none while it is not known what the
-    /// others say.
+    /// Returns how many milliseconds entry timestamps are ahead of the local clock, or `None` while too few clocks are
+    /// known.
     pub(crate) fn ahead(&self) -> Option<i64> {
         self.clocks.agreed(&self.others(), task::time_of_day()).map(|(_, most)| most)
     }
 
-    /// What entries are to be stamped by: the time that most nodes agree on, and not earlier than it is, or they would seem to be
-    /// old as soon as that is known. None while it is not known what the others say.
+    /// Returns the clock for entry timestamps: an upper bound on the majority's time. Entries stamped too early would
+    /// look old once the true time is known. Returns `None` while too few clocks are known.
     pub(crate) fn agreed_clock(&self) -> Option<Clock> {
         let (others, own) = (self.others(), task::time_of_day());
         let (_, ahead) = self.clocks.agreed(&others, own)?;
-        // Who is alone has no better one, and its machine may have slept.
+        // A lone node has nothing better than its own clock, and its machine may have been suspended.
         Some(if others.is_empty() { Clock::default() } else { Clock::ahead_of(own, ahead) })
     }
 
-    /// Has all that this node sends to shards from now on stamped no earlier than this. So a restore to a time that has a step of a
-    /// transaction or a forward has the steps before it too, whichever shards they are in.
+    /// Ensures that everything this node sends to shards from now on is stamped no earlier than `stamp`. So a
+    /// point-in-time restore that includes one step of a transaction or forward also includes the earlier steps,
+    /// whichever shards they are in.
     pub(crate) fn observe_stamp(&self, stamp: u64) {
         if stamp != self.latest_stamp.get() {
             self.latest_stamp.observe(stamp, task::time_of_day().saturating_add_signed(self.ahead().unwrap_or(0)));

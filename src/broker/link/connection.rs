@@ -17,28 +17,30 @@ use tokio::{
 
 use super::frame::{self, Kind};
 
-/// Bytes that may wait to go out. A connection that is slower than that is given up once they are out, and made anew.
+/// Maximum bytes queued for sending. A connection that exceeds this is closed once the queue has drained, and then
+/// reopened.
 const MAX_WAITING_BYTES: usize = 256 << 20;
-/// What a frame that waits counts beyond its content: its head, its place in the queue, and what is allocated for both. For a
-/// notice that is many times its own bytes.
+/// Bytes charged for a queued frame beyond its content: its header, its queue slot, and the allocations for both. For a
+/// notice this is many times the content.
 const OVERHEAD: usize = 256;
-/// Who takes so many more bytes of a large frame is there, though no answer comes before its end.
+/// A peer that accepts this many more bytes of a large frame counts as alive, although it answers only after the whole
+/// frame.
 const PIECE: usize = 64 << 10;
 /// Frames below this size are copied, to go out together; a larger one is worth a system call of its own.
 const GATHERED_BYTES: usize = 32 << 10;
 
-/// The way out of a connection. Cheap to clone.
+/// The sending side of a connection. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Outgoing {
     frames: mpsc::UnboundedSender<(Bytes, Bytes)>,
     waiting: Arc<AtomicUsize>,
     taken: Arc<AtomicU64>,
-    /// There was no room for a frame.
+    /// A frame was refused because the send queue was full.
     has_refused: Arc<AtomicBool>,
 }
 
 impl Outgoing {
-    /// The way out, and what [`fn@write`] takes from it.
+    /// Returns the sending side, and the queue that [`fn@write`] drains.
     pub(super) fn new() -> (Self, Waiting) {
         let (frames, queue) = mpsc::unbounded_channel();
         let (waiting, taken) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicU64::new(0)));
@@ -47,24 +49,25 @@ impl Outgoing {
         (outgoing, Waiting { queue, bytes: waiting, taken })
     }
 
-    /// Puts a frame on its way; gives whether the connection still takes any.
+    /// Queues a frame. Returns whether the connection still accepts frames.
     pub(super) fn send(&self, kind: Kind, number: u64, content: Bytes) -> bool {
         self.put(frame::head(kind, number, &[], content.len()), content)
     }
 
-    /// Puts a request to a group's replica on its way, as [`Outgoing::send`] does.
+    /// Queues a request to a group's replica, like [`Outgoing::send`].
     pub(super) fn send_to(&self, group: u32, number: u64, request: Bytes) -> bool {
         self.put(frame::head(Kind::Raft, number, &group.to_le_bytes(), request.len()), request)
     }
 
-    /// Puts a call on its way, with its deadline in front of it, as [`Outgoing::send`] does.
+    /// Queues a call, preceded by its deadline, like [`Outgoing::send`].
     pub(super) fn send_call(&self, deadline: u64, number: u64, request: Bytes) -> bool {
         let heads = [frame::head(Kind::Pong, deadline, &[], 0), frame::head(Kind::Call, number, &[], request.len())];
         self.put(Bytes::from(heads.concat()), request)
     }
 
     fn put(&self, head: Bytes, content: Bytes) -> bool {
-        // What came behind a frame that was lost would be taken for all there is: of what is held, say.
+        // After a lost frame, the peer would mistake the following ones for complete, for example in a report of
+        // unsettled messages.
         if self.is_overfull() {
             return false;
         }
@@ -77,18 +80,18 @@ impl Outgoing {
         self.frames.send((head, content)).is_ok()
     }
 
-    /// How many pieces of large frames the other end has taken.
+    /// Returns how many pieces of large frames the other end has accepted.
     pub(super) fn taken(&self) -> u64 {
         self.taken.load(Ordering::Relaxed)
     }
 
-    /// Whether it was too slow once, and did not take a frame. It takes no other then, though there may be room again: what is
-    /// told is told once, and whoever told it finds out what was lost only when the connection is made anew.
+    /// Whether the send queue has ever overflowed. If so, it refuses all later frames, even once there is room: one-way
+    /// messages are sent only once, and their sender detects a loss only on reconnect.
     fn is_overfull(&self) -> bool {
         self.has_refused.load(Ordering::Relaxed)
     }
 
-    /// Whether it takes no more, and what it took has gone out.
+    /// Whether the send queue has overflowed and has since drained.
     pub(super) fn is_spent(&self) -> bool {
         self.is_overfull() && self.waiting.load(Ordering::Relaxed) == 0
     }
@@ -101,7 +104,7 @@ pub(super) struct Waiting {
     taken: Arc<AtomicU64>,
 }
 
-/// Writes what waits until the other end is gone; many small frames go out together.
+/// Writes queued frames until the other end is gone. Small frames are batched.
 pub(super) async fn write(socket: impl AsyncWrite + Unpin, mut waiting: Waiting) -> io::Result<()> {
     let mut socket = BufWriter::with_capacity(GATHERED_BYTES, socket);
     while let Some(next) = waiting.queue.recv().await {
@@ -133,7 +136,7 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    /// A number for a new request, and where its answer will be.
+    /// Registers a new request. Returns its number and its pending answer.
     pub(super) fn ask(self: &Arc<Self>) -> (u64, Answer) {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let (tell, answer) = oneshot::channel();
@@ -143,12 +146,12 @@ impl Asked {
 
     pub(super) fn answer(&self, number: u64, answer: Result<Bytes, String>) {
         if let Some(tell) = self.lock().remove(&number) {
-            // Whoever asked may have given up.
+            // The caller may have given up.
             let _ = tell.send(answer);
         }
     }
 
-    /// The connection is lost: no answer comes over it any more, and whoever waits for one is told.
+    /// Fails all pending requests, because the connection is lost.
     pub(super) fn lost(&self) {
         self.lock().clear();
     }
@@ -158,7 +161,7 @@ impl Asked {
     }
 }
 
-/// An answer to come. Dropped, it is not waited for any more.
+/// A pending answer. Dropping it unregisters the request.
 pub(super) struct Answer {
     number: u64,
     answer: oneshot::Receiver<Result<Bytes, String>>,

@@ -1,23 +1,24 @@
-//! Until when a call is waited for, by the clock of the node that is to carry it out.
+//! Call deadlines, expressed on the clock of the node that handles the call.
 //!
-//! A call can wait on a busy link for minutes, in buffers from which nothing is taken back. So each connection has a time: how
-//! long ago the node that was dialled took it, by that node's steady clock. Its pongs tell that time, and each call names its
-//! deadline in it. No two clocks are compared.
+//! On a busy link a call can wait for minutes, in buffers from which it cannot be withdrawn. So each connection has a
+//! connection time: the time since the dialled node accepted it, on that node's monotonic clock. Pongs report this
+//! time, and each call states its deadline in it. No two clocks are compared.
 
 use std::{pin::pin, time::Duration};
 
 use futures::future::{Either, select};
 use tokio::time::{Instant, sleep};
 
-/// The steady clocks of two machines differ in speed by less than one part in so many, except while one is being put right.
+/// The monotonic clocks of two machines differ in rate by less than one part in this many, except while one is being
+/// corrected.
 const DRIFT: u32 = 1000;
 
-/// The time of a connection, at the node that was dialled.
+/// The connection time on the dialled node.
 #[derive(Clone, Copy)]
 pub(super) struct OwnTime(Instant);
 
 impl OwnTime {
-    /// It begins now. That must be before the hello is answered: from then on the dialler counts.
+    /// Starts the clock. Call this before answering the hello, because the dialler counts from that answer.
     pub(super) fn begin() -> Self {
         Self(Instant::now())
     }
@@ -27,13 +28,14 @@ impl OwnTime {
         milliseconds(self.0.elapsed())
     }
 
-    /// Answers a call until its deadline, and does not begin after that. A call of an earlier build has none, nor has
-    /// one over a connection of its own.
+    /// Runs `answer` until `deadline`, and does not start it after that. Calls from earlier builds and calls over
+    /// one-off connections have no deadline.
     pub(super) async fn until<T>(self, deadline: Option<u64>, answer: impl Future<Output = T> + Unpin) -> Option<T> {
         let Some(deadline) = deadline else { return Some(answer.await) };
         let left = Duration::from_millis(deadline).checked_sub(self.0.elapsed())?;
         let over = pin!(sleep(left));
-        // Not `select!`, which may yield before it begins with the call: what is told behind that would be heard first.
+        // Not `select!`, which may yield before it polls the call: a message sent after the call would then be handled
+        // first.
         match select(over, answer).await {
             Either::Left(_) => None,
             Either::Right((answer, _)) => Some(answer),
@@ -41,31 +43,31 @@ impl OwnTime {
     }
 }
 
-/// The time of a connection, as its dialler knows it: never later than it is, so that no deadline is.
+/// The dialler's estimate of the connection time. It is a lower bound, so that no deadline is too late.
 pub(super) struct TheirTime {
     was: Duration,
     at: Instant,
 }
 
 impl Default for TheirTime {
-    /// The other node has answered the hello.
+    /// Starts at zero, when the peer has answered the hello.
     fn default() -> Self {
         Self { was: Duration::ZERO, at: Instant::now() }
     }
 }
 
 impl TheirTime {
-    /// A pong has told it, in milliseconds. One that was long on its way tells nothing new.
+    /// Updates the estimate with a pong's `time`, in milliseconds. A long-delayed pong adds no information.
     ///
-    /// It is no later there than by the `round_trip` of its ping, where that is known: so what this node's clock has gained on
-    /// the other is not carried on.
+    /// If the ping's `round_trip` is known, the estimate is capped at `time` plus that, so a fast local clock does not
+    /// accumulate error.
     pub(super) fn learn(&mut self, time: u64, round_trip: Option<Duration>) {
         let told = Duration::from_millis(time);
         let at_most = told.saturating_add(round_trip.unwrap_or(Duration::MAX));
         *self = Self { was: self.at_least().clamp(told, at_most), at: Instant::now() };
     }
 
-    /// The deadline of a call that is waited for so long from now.
+    /// Returns the deadline that is `limit` from now.
     pub(super) fn deadline(&self, limit: Duration) -> u64 {
         milliseconds(self.at_least().saturating_add(limit))
     }

@@ -1,4 +1,4 @@
-//! Connections to one other node, kept up.
+//! Persistent outgoing connections to one peer.
 
 use std::{
     io,
@@ -23,26 +23,26 @@ use super::{
     pings::{PING, Pings},
 };
 
-/// A node that is not there is tried again this often.
+/// The pause between connection attempts.
 const RETRY: Duration = Duration::from_millis(100);
-/// A connection on which nothing came for so long is given up.
+/// A connection that receives nothing for this long is closed.
 const SILENCE: Duration = Duration::from_secs(3);
 const READ_BYTES: usize = 64 << 10;
-/// More than fits into one packet, a jumbo frame included, and little enough for the narrowest link that is of use.
+/// Larger than one packet, even a jumbo frame, but small enough for the slowest usable link.
 const PROBE_BYTES: usize = 10 << 10;
 const LANES: usize = 3;
 /// The lane of votes and heartbeats, counted from 0.
 const CONTROL: usize = 0;
-/// That of entries and snapshots.
+/// The lane of entries and snapshots.
 const BULK: usize = 1;
-/// That of what is asked and told.
+/// The lane of calls and one-way messages.
 pub(super) const WORK: usize = 2;
 
 struct Open {
     out: Outgoing,
     asked: Arc<Asked>,
     pings: Arc<Pings>,
-    /// That of the node at the other end.
+    /// The highest level that the peer supports.
     level: u32,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// Links to a node, which are dialled until this is dropped.
+    /// Dials all lanes to `node`, and keeps reconnecting until the result is dropped.
     pub(crate) fn dial<R: Receive>(
         network: &Arc<dyn Network>,
         node: NodeId,
@@ -91,7 +91,7 @@ impl Peer {
         self.level().is_some()
     }
 
-    /// Whether no lane is open. A node that answers on any of them runs, though it may be out of reach.
+    /// Whether no lane is open. A node that answers on any lane is running, even if it counts as unreachable.
     pub(crate) fn is_silent(&self) -> bool {
         !(0..LANES).any(|lane| self.is_open(lane))
     }
@@ -106,7 +106,7 @@ impl Peer {
         self.is_open(BULK)
     }
 
-    /// Whether the lane of heartbeats is open, and all of its pings have taken longer than this for some seconds.
+    /// Whether the lane of heartbeats is open, and all its pings have taken longer than `limit` for some seconds.
     pub(crate) fn is_slower_than(&self, limit: Duration) -> bool {
         let slot = self.lanes[CONTROL].lock().unwrap_or_else(PoisonError::into_inner);
         slot.as_ref().is_some_and(|open| open.pings.are_slower_than(limit))
@@ -116,7 +116,7 @@ impl Peer {
         self.lanes[lane].lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// The highest level that it supports, where it is within reach.
+    /// Returns the highest level that the peer supports, if it is reachable.
     pub(crate) fn level(&self) -> Option<u32> {
         self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|open| open.level)
     }
@@ -135,13 +135,14 @@ impl Peer {
         self.ask(lane, limit, |open, number| open.out.send_to(group, number, request)).await
     }
 
-    /// Asks, and waits for the answer. After `limit` the other node does not begin with it, nor go on.
+    /// Sends a call and waits for the answer. After `limit`, the peer neither starts nor continues handling it.
     pub(crate) async fn call(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
         self.ask(WORK, limit, |open, number| open.call(number, request, limit)).await
     }
 
-    /// As [`Peer::call`], but the time for which the link holds up the call or its answer does not count towards `limit`: a second
-    /// answer would only wait behind the first. It ends after `longest` in any case, and at once where the connection is lost.
+    /// Like [`Peer::call`], but time for which the link delays the call or its answer does not count towards `limit`:
+    /// the answer to a retry would only queue behind the first. Fails after `longest` in any case, and immediately if
+    /// the connection is lost.
     pub(crate) async fn call_patiently(
         &self,
         request: Bytes,
@@ -156,26 +157,27 @@ impl Peer {
         }
     }
 
-    /// As [`Peer::call`], over the lane of heartbeats. Only for what is small, and needs no order with what is told.
+    /// Like [`Peer::call`], but over the lane of heartbeats. Only for small calls that need no ordering with one-way
+    /// messages.
     pub(crate) async fn call_urgently(&self, request: Bytes, limit: Duration) -> Result<Bytes, TransportError> {
         self.ask(CONTROL, limit, |open, number| open.call(number, request, limit)).await
     }
 
-    /// Tells; it may be lost where the connection is. What is told arrives in order.
+    /// Sends a one-way message. Messages arrive in order, but may be lost if the connection breaks.
     pub(crate) fn tell(&self, message: Bytes) {
         if let Some(open) = &*self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner) {
             open.out.send(Kind::Tell, 0, message);
         }
     }
 
-    /// As [`Peer::tell`], once the link's [`Allowance`] has room for so many bytes.
+    /// Like [`Peer::tell`], but first waits until the link's [`Allowance`] has room for `size` bytes.
     pub(crate) async fn tell_in_turn(&self, size: usize, encode: impl FnOnce() -> Bytes) {
         if let Some(message) = self.allowance.charge(size, encode).await {
             self.tell(message);
         }
     }
 
-    /// Whether what was told at that time is late, and may still be on its way: a copy would only wait behind it.
+    /// Whether a message sent at `told` is late but may still be in transit. A resend would only queue behind it.
     pub(crate) fn holds_up(&self, told: Instant) -> bool {
         let slot = self.lanes[WORK].lock().unwrap_or_else(PoisonError::into_inner);
         slot.as_ref().is_some_and(|open| open.pings.holds_up(told))
@@ -191,7 +193,7 @@ impl Peer {
         self.wait(answer, limit).await
     }
 
-    /// Sends a request; gives its answer to come, and the pings of the connection that it went out on.
+    /// Sends a request. Returns its pending answer, and the pings of the connection that carries it.
     fn begin(
         &self,
         lane: usize,
@@ -241,7 +243,8 @@ async fn keep_connected<R: Receive>(
                 receiver.answered(node);
                 let error = serve(&theirs, socket, &slot, of_calls).await;
                 receiver.answered(node);
-                // Where only large packets are dropped, each new connection would open, and fall silent at its first entry.
+                // If the network drops only large packets, each new connection would open and then stall at its first
+                // entry.
                 is_in_doubt = usize::from(hello.lane) == BULK + 1 && error.kind() == io::ErrorKind::TimedOut;
                 error
             }
@@ -256,7 +259,7 @@ async fn keep_connected<R: Receive>(
     }
 }
 
-/// Sends a ping that fills packets over a new connection, and waits for its answer.
+/// Sends a ping that needs full-size packets over a new connection, and waits for the pong.
 async fn probe(socket: &mut Stream) -> io::Result<()> {
     let ping = frame::head(Kind::Ping, 0, &[0; PROBE_BYTES], 0);
     let exchange = async {
@@ -264,7 +267,7 @@ async fn probe(socket: &mut Stream) -> io::Result<()> {
         socket.output.flush().await?;
         let mut buffer = BytesMut::with_capacity(ping.len());
         loop {
-            // A sign of life may come before it.
+            // A keepalive may arrive before the pong.
             while let Some(frame) = frame::take(&mut buffer)? {
                 if frame.kind == Kind::Pong {
                     return Ok(());
@@ -294,7 +297,7 @@ async fn serve<R: Receive>(theirs: &Hello, socket: Stream, slot: &Slot, receiver
         error = read_answers(&mut input, &out, &asked, &pings) => error,
     };
     put(None);
-    // Behind that: nobody asks over this connection any more.
+    // Only after the slot is cleared, so that no new request can use this connection.
     asked.lost();
     if let Some(receiver) = receiver {
         receiver.reachable(node, false);
@@ -359,7 +362,7 @@ pub(super) async fn read_answers(
 ///
 /// # Errors
 ///
-/// It is not there, refuses, does not say hello within two seconds, or does not answer within ten.
+/// The node is unreachable, refuses, sends no hello within two seconds, or does not answer within ten.
 pub(crate) async fn ask(found: Connecting<'_>, address: &str, hello: &Hello, request: Bytes) -> io::Result<Bytes> {
     let exchange = async {
         let (Stream { mut input, output }, _) = connect(found, address, hello).await?;

@@ -6,12 +6,12 @@ use bytes::{Bytes, BytesMut};
 use ferrymq_wire::{Malformed, Reader, Write};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The most bytes of a frame; a snapshot's pieces and entries are far smaller.
+/// The maximum frame size. Snapshot chunks and entries are far smaller.
 const MAX_FRAME_BYTES: usize = 80 << 20;
-/// A larger frame keeps the buffer that it was read into for itself. Appends of many entries, 4 MiB and their heads, stay below:
-/// under load they come one after the other, and the buffer would have to grow again for each.
+/// A larger frame takes over the buffer that it was read into. Batched appends (4 MiB plus headers) stay below this:
+/// under load they arrive back to back, and the buffer would have to grow again for each.
 const LARGE_FRAME_BYTES: usize = 5 << 20;
-/// The most bytes of a hello: nothing bigger is read before it is known who is there.
+/// The maximum size of a hello. Nothing larger is read before the peer is identified.
 const MAX_HELLO_BYTES: usize = 4096;
 const MAGIC: u32 = 0x4C51_4D46;
 const VERSION: u8 = 1;
@@ -19,7 +19,7 @@ const VERSION: u8 = 1;
 /// Bytes before a frame's content.
 pub(super) const HEAD_BYTES: usize = 13;
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -29,14 +29,15 @@ pub(super) enum Kind {
     Call = 2,
     /// The answer to either.
     Answer = 3,
-    /// Why there is no answer: a sentence.
+    /// An error message in place of an answer.
     Refusal = 4,
-    /// Told, not answered.
+    /// A one-way message.
     Tell = 5,
-    /// Asks for a pong. Towards the node that has dialled it is only a sign of life.
+    /// Requests a pong. When sent to the dialler, it is only a keepalive.
     Ping = 6,
-    /// Answers a ping; its number is the time of the connection (`deadline.rs`), 0 from an earlier build. From the node that has
-    /// dialled, its number is the deadline of the call behind it: earlier builds pass over that, and not over a new kind.
+    /// Answers a ping. Its number is the connection time (`deadline.rs`), or 0 from an earlier build. When sent by the
+    /// dialler, its number is the deadline of the following call: earlier builds ignore a pong, but would reject a new
+    /// frame kind.
     Pong = 7,
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Frame {
     pub(super) content: Bytes,
 }
 
-/// Puts a frame's head and the beginning of its content; so many bytes more of it follow.
+/// Encodes a frame's header and the `beginning` of its content. Another `more` bytes of content follow.
 pub(super) fn head(kind: Kind, number: u64, beginning: &[u8], more: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES + beginning.len());
     out.write_u32(u32::try_from(beginning.len() + more + 9).unwrap_or(u32::MAX));
@@ -73,7 +74,7 @@ pub(super) fn head(kind: Kind, number: u64, beginning: &[u8], more: usize) -> By
     out.freeze()
 }
 
-/// Takes the first frame off a buffer, where it is all there.
+/// Removes and returns the first frame in `buffer`, if it is complete.
 pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
     let Some(length) = buffer.first_chunk::<4>() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
@@ -81,13 +82,14 @@ pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes")));
     }
     if buffer.len() < length + 4 {
-        // No more than is there already: four bytes would take tens of megabytes by what they claim.
+        // Reserve no more than has already arrived, or a four-byte length alone could allocate tens of megabytes.
         buffer.reserve((length + 4 - buffer.len()).min(buffer.len()));
         return Ok(None);
     }
     let mut reader = Reader::new(buffer.split_to(length + 4).split_off(4).freeze());
     if length > LARGE_FRAME_BYTES {
-        // The link would keep all of that memory for good, and so would each small frame that is cut from it later.
+        // Otherwise the link would keep the large allocation forever, and so would each small frame sliced from it
+        // later.
         *buffer = BytesMut::from(&buffer[..]);
     }
     let invalid = |error: Malformed| io::Error::new(io::ErrorKind::InvalidData, error);
@@ -96,24 +98,25 @@ pub(super) fn take(buffer: &mut BytesMut) -> io::Result<Option<Frame>> {
     Ok(Some(Frame { kind, number, content: reader.rest() }))
 }
 
-/// Who is at one end of a connection.
+/// Identifies the node at one end of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Hello {
-    /// What both ends know, and nobody else.
+    /// The secret that both ends share.
     pub(crate) token: String,
-    /// The cluster; empty where the node belongs to none.
+    /// The cluster's id; empty if the node belongs to none.
     pub(crate) cluster_id: String,
-    /// The node's number; 0 where it has none.
+    /// The node's number; 0 if it has none.
     pub(crate) node: u64,
     /// Its identity.
     pub(crate) uuid: String,
-    /// The number of its last start: a higher one each time.
+    /// The number of the node's latest start. It increases with each start.
     pub(crate) run: u64,
-    /// The node that the one who dials wants to reach; 0 where it does not know.
+    /// The node that the dialler wants to reach; 0 if unknown.
     pub(crate) wanted: u64,
-    /// Which of its connections to this node it is, from 1: it has one of each at a time. 0 where it is none of those.
+    /// The dialler's lane, counted from 1. It has one connection per lane at a time. 0 if the connection belongs to no
+    /// lane.
     pub(crate) lane: u8,
-    /// The highest level that the node supports; 0 where it is from before there were levels.
+    /// The highest level that the node supports; 0 if its version predates levels.
     pub(crate) level: u32,
 }
 

@@ -11,29 +11,30 @@ use tokio::sync::watch;
 
 use super::{Peers, Shortage};
 
-/// What is known of leaders.
+/// The known shard leaders, and the state of each peer.
 pub(crate) struct Leaders {
     known: Mutex<HashMap<u32, (u64, NodeId)>>,
     changes: watch::Sender<u64>,
     others: Mutex<BTreeMap<NodeId, PeerState>>,
-    /// Held while it is noted what a node is to be asked about.
+    /// Held while a resync request is being recorded.
     asking: Mutex<()>,
 }
 
-/// What is known of another node.
+/// This node's view of a peer.
 #[derive(Debug, Default)]
 pub(crate) struct PeerState {
-    /// The shards that it leads, by what it told last.
+    /// The shards that the peer leads, according to its last report.
     pub(crate) leads: BTreeSet<u32>,
     pub(crate) alarm: Option<Shortage>,
-    /// Whatever its alarm is for.
+    /// Set independently of which shortage `alarm` names.
     is_short_of_memory: bool,
     pub(crate) accepts: bool,
-    /// How often this node has released or doubted what the other holds: it is to tell anew then.
+    /// How often this node has released the peer's unsettled deliveries or marked them as possibly lost. The peer must
+    /// resync each time.
     pub(crate) released: u64,
-    /// How often the other has released or doubted what this node holds, as far as it was told.
+    /// How often the peer has done the same to this node's deliveries, according to its last report.
     pub(crate) told: u64,
-    /// How often it has started again, and what the run before held is not taken back yet.
+    /// The number of the peer's restarts for which the previous run's deliveries are not released yet.
     pub(crate) starts: u32,
 }
 
@@ -50,22 +51,22 @@ impl Leaders {
         self.last_of(shard).map(|(_, node)| node)
     }
 
-    /// The same, behind its term.
+    /// Returns the term and the last known leader of `shard`.
     pub(crate) fn last_of(&self, shard: u32) -> Option<(u64, NodeId)> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied()
     }
 
-    /// Counts changes.
+    /// Returns a watch that counts leader changes.
     pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Waits for so long, and then until another node is heard to lead a shard.
+    /// Sleeps for `at_least`, then waits until a node other than `leader` is known to lead `shard`.
     pub(super) async fn until_replaced(&self, shard: u32, leader: NodeId, at_least: Duration) {
         tokio::time::sleep(at_least).await;
         let mut changes = self.changes();
         while self.of(shard) == Some(leader) {
-            // The sender lives as long as this does.
+            // The sender lives as long as `self`.
             let _ = changes.changed().await;
         }
     }
@@ -87,8 +88,9 @@ impl Leaders {
         with(others.entry(node).or_insert(PeerState { accepts: true, ..PeerState::default() }))
     }
 
-    /// Has a node tell anew what its consumers hold, in a new epoch, once this is done. It does not hear of the epoch before:
-    /// what it answers would be older than what it is compared with, and it would not be asked again.
+    /// Runs `first`, then starts a new epoch in which `node` must report again what its consumers hold. If the node saw
+    /// the epoch earlier, its report would be older than the state it is compared with, and it would not be asked
+    /// again.
     pub(crate) fn request_resync(&self, node: NodeId, first: impl FnOnce(u64)) {
         let _one_at_a_time = self.asking.lock().unwrap_or_else(PoisonError::into_inner);
         let epoch = self.other(node, |other| other.released) + 1;
@@ -96,27 +98,27 @@ impl Leaders {
         self.other(node, |other| other.released = epoch);
     }
 
-    /// A node has started again: it is handed nothing until `Replicas::release_earlier_run`.
+    /// Records that `node` has restarted. It gets no deliveries until `Replicas::release_earlier_run`.
     pub(crate) fn note_start(&self, node: NodeId) {
         self.other(node, |other| other.starts += 1);
     }
 
-    /// Whether another node has a shard among those that it told of last. It stays the last known leader without that.
+    /// Whether the last report of `node` listed `shard`. The node stays the last known leader even if it did not.
     pub(crate) fn still_leads(&self, node: NodeId, shard: u32) -> bool {
         self.other(node, |other| other.leads.contains(&shard))
     }
 
-    /// Whether a node takes leadership.
+    /// Whether `node` accepts leadership.
     pub(crate) fn accepts(&self, node: NodeId) -> bool {
         self.other(node, |other| other.accepts)
     }
 
-    /// A node told whether it has too much in memory.
+    /// Records whether `node` reported a memory shortage.
     pub(crate) fn note_memory(&self, node: NodeId, is_short: bool) {
         self.other(node, |other| other.is_short_of_memory = is_short);
     }
 
-    /// What one of the nodes has too little of, where that counts.
+    /// Returns the first peer and shortage for which `counts` is true.
     pub(crate) fn any_alarm(&self, counts: impl Fn(NodeId, Shortage) -> bool) -> Option<(NodeId, Shortage)> {
         let others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
         let mut alarms = others.iter().flat_map(|(node, other)| {
@@ -128,19 +130,19 @@ impl Leaders {
 }
 
 impl Peers {
-    /// Whether leadership may be handed to another node: one that is gone, or cannot ask for votes, would leave the shard
-    /// without a leader for a while.
+    /// Whether leadership may be transferred to `node`. A node that is gone, or cannot request votes, would leave the
+    /// shard leaderless for a while.
     pub(crate) fn takes_leadership(&self, node: NodeId) -> bool {
         self.leaders.accepts(node) && self.is_linked(node)
     }
 
-    /// What this node has too little of: of both, the disk.
+    /// Returns this node's shortage, if any. Disk takes precedence over memory.
     pub(crate) fn shortage(&self) -> Option<Shortage> {
         let disk = self.local.store.is_short_of_space().then_some(Shortage::Disk);
         disk.or_else(|| self.local.is_over_high_water().then_some(Shortage::Memory))
     }
 
-    /// Whether this node is short of disk, or another one within reach.
+    /// Whether this node or a reachable peer is short of disk space.
     pub(crate) fn is_any_disk_short(&self) -> bool {
         let counts = |node: NodeId, shortage: Shortage| shortage == Shortage::Disk && self.is_within_reach(node);
         self.local.store.is_short_of_space() || self.leaders.any_alarm(counts).is_some()

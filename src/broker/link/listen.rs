@@ -27,28 +27,29 @@ use super::{
 };
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// A dialler pings more often than that; one that does not is gone.
+/// The read timeout. A dialler pings more often than this, so one that stays silent this long is gone.
 const SILENCE: Duration = Duration::from_secs(10);
-/// While frames keep coming and no ping, their dialler gets a sign of life this often. Its pings wait behind them, and it cannot see
-/// them move once the buffers of sockets and proxies have taken the rest.
+/// The keepalive interval while frames keep arriving without a ping. The dialler's pings are queued behind those
+/// frames, and it sees no progress once the remaining frames are in socket and proxy buffers.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 << 10;
 const MAX_CONNECTIONS: usize = 1024;
-/// Requests of one connection that are answered at a time.
+/// Maximum number of concurrently handled requests per connection.
 const MAX_REQUESTS: usize = 1024;
 
-/// Connections of other nodes, by who they are and which of their lanes it is.
+/// Incoming connections, keyed by the peer's UUID and lane.
 ///
-/// Where a node gives up a connection and makes the next one, what it sent by the first may still be there to be read: a get
-/// that it has asked for again since, or what its consumers held once. So the first ends before the next one is read.
+/// When a node abandons a connection and reconnects, the old connection may still have stale data to read: a get that
+/// was retried since, or an old report of what its consumers hold. So the old connection is closed before the new one
+/// is read.
 #[derive(Default)]
 struct Lanes(Mutex<HashMap<(String, u8), Arc<Lane>>>);
 
 #[derive(Default)]
 struct Lane {
-    /// Held for the last connection that was made, which hears when it is dropped.
+    /// Dropping this sender notifies the latest connection that it was replaced.
     last: Mutex<Option<oneshot::Sender<()>>>,
-    /// Locked by the connection that is read.
+    /// Held by the connection that is being read.
     read: tokio::sync::Mutex<()>,
 }
 
@@ -63,7 +64,7 @@ impl Lanes {
 }
 
 impl Lane {
-    /// A connection was made. Returns what is ready when the next one was.
+    /// Registers a new connection. The returned receiver resolves when another connection replaces it.
     fn begin(&self) -> oneshot::Receiver<()> {
         let (last, next) = oneshot::channel();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(last);
@@ -78,7 +79,7 @@ struct Connected<'a, R: Receive> {
 }
 
 impl<'a, R: Receive> Connected<'a, R> {
-    /// None for a connection over which nothing is asked or told, or that is not kept up.
+    /// Returns `None` unless this is the persistent connection for calls and one-way messages.
     fn by(hello: &Hello, receiver: &'a R) -> Option<Self> {
         if usize::from(hello.lane) != WORK + 1 {
             return None;
@@ -94,7 +95,7 @@ impl<R: Receive> Drop for Connected<'_, R> {
     }
 }
 
-/// Takes connections until it is dropped.
+/// Accepts connections until the future is dropped.
 pub(crate) async fn listen<R: Receive>(mut listener: Box<dyn Listener>, receiver: Arc<R>) {
     let mut connections = JoinSet::new();
     let lanes = Arc::new(Lanes::default());
@@ -117,7 +118,7 @@ pub(crate) async fn listen<R: Receive>(mut listener: Box<dyn Listener>, receiver
                         tracing::warn!(%address, "too many links; one more was refused");
                     }
                 }
-                // Out of file handles, say: others may end meanwhile.
+                // For example, out of file handles. Other connections may close during the pause.
                 Err(error) => {
                     if lately.is_news("not accepted") {
                         tracing::warn!(%error, "a link was not accepted");
@@ -136,8 +137,8 @@ async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> 
     let answer = receiver.greet(&hello);
     frame::write_hello(&mut output, &answer).await?;
     let own = answer.map_err(io::Error::other)?;
-    // A name can lead to an address that another node has by now, even the one that dials. It hangs up when it reads the hello:
-    // this is not its link to this node, and must not take the place of that.
+    // A name can resolve to an address that now belongs to another node, even the dialler itself. The dialler hangs up
+    // when it reads our hello. This connection must not replace its real link to this node.
     if hello.wanted != 0 && hello.wanted != own.node {
         return Err(io::Error::other(format!("it was meant for node {}", hello.wanted)));
     }
@@ -146,7 +147,7 @@ async fn serve<R: Receive>(socket: Stream, receiver: &Arc<R>, lanes: &Lanes) -> 
     let (out, waiting) = Outgoing::new();
     let served = async {
         let _alone = lane.read.lock().await;
-        // Dropped before the lock: the end of one connection is not told behind the beginning of the next.
+        // Dropped before the lock, so that one connection's close is reported before the next one's open.
         let _connected = Connected::by(&hello, &**receiver);
         tokio::select! {
             biased;
@@ -197,8 +198,8 @@ async fn read<R: Receive>(
                         };
                         drop(permit);
                     }));
-                    // A call goes as far as it does without waiting before the next frame is looked at: who gives up a get,
-                    // or a consumer that is being attached, says so behind the call, and it must not be heard before that.
+                    // Poll a call once before handling the next frame. A notice that cancels a get or a pending attach
+                    // follows its call, and must not be handled first.
                     if !is_call || futures::poll!(&mut answering).is_pending() {
                         requests.spawn(answering);
                     }
@@ -207,12 +208,13 @@ async fn read<R: Receive>(
             }
         }
         if since.elapsed() >= SIGN_EVERY {
-            // Diallers of all builds pass over it. A pong would be taken for the answer to one of their pings.
+            // Diallers of all builds ignore a ping. They would mistake a pong for the answer to one of their own pings.
             out.send(Kind::Ping, 0, Bytes::new());
             since = Instant::now();
         }
         while requests.try_join_next().is_some() {}
-        // The other node does not notice the silence while its own large frames are taken. No sooner, or all would ask again.
+        // Close from this side: the peer does not notice the silence while its own large frames are being read. Flush
+        // the queued answers first, or all callers would retry.
         if out.is_spent() {
             return Err(io::Error::other("there was no room for an answer"));
         }

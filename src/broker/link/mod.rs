@@ -1,7 +1,7 @@
 //! Links: how nodes talk to each other.
 //!
-//! Each node dials every other one, three times: so that what is urgent (votes, heartbeats) never waits behind what is big
-//! (entries), and neither behind messages. A request's answer comes back on the connection that it went out on.
+//! Each node opens three connections to every other node, so that urgent traffic (votes, heartbeats) never waits behind
+//! bulk traffic (entries), and neither waits behind messages. An answer returns on the connection of its request.
 //!
 //! | file | what is in it |
 //! |---|---|
@@ -64,9 +64,9 @@ pub(crate) use opening::{find, is_another_node, who_is_at};
 pub(crate) use peers::{ANOTHER_TOKEN, ANOTHER_VOLUME, Peers};
 pub(crate) use usage::{Account, Usage};
 
-/// What a node does with what comes in. Implemented once, by the node.
+/// Handles incoming traffic. Implemented once, by the node.
 pub(crate) trait Receive: Send + Sync + 'static {
-    /// Checks who says hello, and says hello itself; an error is told to the other side, and closes the connection.
+    /// Checks the peer's hello and returns this node's own. An error is sent to the peer, and closes the connection.
     fn greet(&self, hello: &Hello) -> Result<Hello, String>;
 
     /// Answers a request to a group's replica.
@@ -75,16 +75,17 @@ pub(crate) trait Receive: Send + Sync + 'static {
     /// Answers a call.
     fn call(&self, from: &Hello, request: Bytes) -> impl Future<Output = Result<Bytes, String>> + Send;
 
-    /// Takes what is told; must not wait.
+    /// Handles a one-way message. Must not block.
     fn tell(&self, from: &Hello, message: Bytes);
 
-    /// A node came within reach, or went out of it.
+    /// Called when `node` becomes reachable or unreachable.
     fn reachable(&self, node: NodeId, reachable: bool);
 
-    /// A lane to a node has opened or closed, whichever it is.
+    /// Called when any lane to a node opens or closes.
     fn answered(&self, _node: NodeId) {}
 
-    /// The connection over which a node asks and tells this one has begun, or has ended. It has one at a time.
+    /// Called when the incoming connection for calls and one-way messages from `node` opens or closes. A node has one
+    /// at a time.
     fn connected(&self, node: NodeId, connected: bool);
 }
 
@@ -98,7 +99,8 @@ impl Links {
         Self { peers: RwLock::default() }
     }
 
-    /// Makes the links these: new ones are dialled, others are closed. Gives the nodes of those.
+    /// Reconciles the links with `wanted`: dials new ones and closes the others. Returns the nodes whose links were
+    /// closed.
     pub(crate) fn set(&self, wanted: &HashMap<NodeId, String>, dial: impl Fn(NodeId, &str) -> Peer) -> Vec<NodeId> {
         let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
         let mut closed = Vec::new();
@@ -121,7 +123,7 @@ impl Links {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).iter().map(|(id, peer)| (*id, peer.clone())).collect()
     }
 
-    /// Closes all of them.
+    /// Closes all links.
     pub(crate) fn close(&self) {
         self.peers.write().unwrap_or_else(PoisonError::into_inner).clear();
     }

@@ -1,7 +1,7 @@
 //! Lookups of names by the operating system.
 //!
-//! Such a lookup cannot be called off: it keeps its thread until it ends, whether or not anybody still waits. So it has a thread of
-//! its own, which no other work and no other name waits for, and all who ask for one name share its lookups.
+//! A lookup cannot be cancelled: it occupies its thread until it finishes, even if nobody waits for it. So each lookup
+//! has its own thread, where it blocks no other work or name, and all callers for one name share its lookups.
 
 use std::{
     collections::BTreeMap,
@@ -14,19 +14,19 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-/// The time between two lookups of a name is this, doubled for each that has not ended. A link, which asks every 2 s, so has new ones
-/// after 2, 4, 8 and 16 s. A fixed number of them would be used up for good by those that never end.
+/// The pause between two lookups of a name, doubled for each unfinished lookup. So a link, which asks every 2 s, gets
+/// new lookups after 2, 4, 8 and 16 s. A fixed limit would be exhausted permanently by lookups that never finish.
 const PAUSE: Duration = Duration::from_millis(400);
 
 static NAMES: Names = Names::new();
 
 type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
-/// Where a host and port lead, by the next lookup of them that ends, whoever began it. Not bounded in time.
+/// Resolves a host and port, using the next lookup of them to finish, whoever started it. There is no timeout.
 ///
 /// # Errors
 ///
-/// That lookup failed, or there is no thread for one.
+/// The lookup failed, or its thread could not be spawned.
 pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse::<SocketAddr>() {
         return Ok(vec![address]);
@@ -41,11 +41,11 @@ async fn next(mut ended: watch::Receiver<Found>) -> io::Result<Vec<SocketAddr>> 
     found.map_err(|error| io::Error::new(error.kind(), error))
 }
 
-/// The names that are being looked up. Nothing is kept of others.
+/// The names with lookups in flight. Nothing is cached for other names.
 struct Names(Mutex<BTreeMap<String, Lookups>>);
 
 struct Lookups {
-    /// When those began that have not ended, the latest last.
+    /// The start times of unfinished lookups, oldest first.
     begun: Vec<Instant>,
     ended: watch::Sender<Found>,
 }
@@ -62,14 +62,14 @@ impl Names {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    /// Begins a lookup where one is due. What this gives changes when any lookup of the name ends.
+    /// Starts a lookup if one is due. The returned watch changes when any lookup of the name finishes.
     fn ask(
         &'static self,
         address: &str,
         now: Instant,
         look_up: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
     ) -> io::Result<watch::Receiver<Found>> {
-        // Held until the lookup is noted and listened to: it cannot end before.
+        // Held until the lookup is registered and subscribed to, so that it cannot finish earlier.
         let mut names = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(lookups) = names.get(address).filter(|lookups| !lookups.is_another_due(now)) {
             return Ok(lookups.ended.subscribe());

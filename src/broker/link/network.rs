@@ -1,4 +1,4 @@
-//! What carries connections between nodes: TCP, or a simulation.
+//! The transport for connections between nodes: TCP, or a simulation.
 
 use std::{future::Future, io, pin::Pin};
 
@@ -9,11 +9,11 @@ use tokio::{
 
 use super::resolve;
 
-/// An open connection. Each end sees that the other has gone once both halves there are dropped.
+/// An open connection. One end sees it close once the other end has dropped both halves.
 pub struct Stream {
-    /// What comes in.
+    /// The read half.
     pub input: Box<dyn AsyncRead + Send + Unpin>,
-    /// What goes out.
+    /// The write half.
     pub output: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
@@ -27,16 +27,17 @@ impl TryFrom<TcpStream> for Stream {
     }
 }
 
-/// A connection that is opened as this is waited for.
+/// A future that opens a connection when awaited.
 pub type Connecting<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
-/// The lookup of a name, which gives a connection to where that leads.
+/// A name lookup. It yields a future that connects to the resolved address.
 pub type Lookup<'a> = Pin<Box<dyn Future<Output = io::Result<Connecting<'a>>> + Send + 'a>>;
-/// The wait for the next connection, and where it comes from, for people.
+/// A future that yields the next incoming connection and its human-readable remote address.
 pub type Accepting<'a> = Pin<Box<dyn Future<Output = io::Result<(Stream, String)>> + Send + 'a>>;
 
 /// How a node reaches others.
 pub trait Network: Send + Sync + 'static {
-    /// Opens a connection to an address in two steps, so that each can have a time of its own. Neither is bounded in time.
+    /// Opens a connection to `address` in two steps, lookup and connect, so that the caller can give each its own
+    /// timeout. Neither has a built-in timeout.
     fn look_up<'a>(&'a self, address: &'a str) -> Lookup<'a>;
 
     /// Takes both steps, for a caller that need not tell them apart.
@@ -45,15 +46,15 @@ pub trait Network: Send + Sync + 'static {
     }
 }
 
-/// The lookup of a network without names: it gives this connection at once.
+/// The lookup for a network without names: it yields `connecting` immediately.
 pub fn without_lookup<'a>(connecting: impl Future<Output = io::Result<Stream>> + Send + 'a) -> Lookup<'a> {
     let connecting: Connecting<'a> = Box::pin(connecting);
     Box::pin(async move { Ok(connecting) })
 }
 
-/// Where a node is reached by others.
+/// Accepts connections from other nodes.
 pub trait Listener: Send + 'static {
-    /// The next connection. Nothing is lost where this is dropped.
+    /// Accepts the next connection. Cancel-safe: dropping the future loses nothing.
     fn accept(&mut self) -> Accepting<'_>;
 }
 

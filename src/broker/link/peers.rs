@@ -16,13 +16,13 @@ use super::{
 };
 use crate::{local::LocalNode, node::Parts, timeouts::ATTEMPT};
 
-/// How long it is looked who is at the place of a node that asks to be taken in: well within the time for which that one waits.
-/// So the lookup counts towards it: were a slow one waited for, nobody would be taken in.
+/// The timeout for checking which node is at a joining node's address; well below the time that the joining node waits.
+/// It includes the name lookup, because waiting for slow lookups would keep every node from joining.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a link is refused whose token is another one. Nodes of other builds know that refusal by these words: they must stay.
+/// The refusal for a link with a different token. Nodes of other builds match this text, so it must not change.
 pub(crate) const ANOTHER_TOKEN: &str = "the other node has another token; both must be of one cluster";
-/// The words by which the refusal of a node is known whose data is of another ordinal. They must stay as well.
+/// The text that identifies a refusal because a node's data belongs to another ordinal. It must not change either.
 pub(crate) const ANOTHER_VOLUME: &str = "the volume of another broker";
 
 /// Sends messages and calls to any node, this one included, and keeps what the others have reported.
@@ -32,11 +32,11 @@ pub(crate) struct Peers {
     own: Weak<Parts>,
     pub(crate) links: Links,
     pub(crate) reach: Reach,
-    /// Runs of other nodes, as their links said.
+    /// The run of each peer, from its hello.
     pub(crate) runs: Mutex<BTreeMap<NodeId, u64>>,
     pub(crate) leaders: Leaders,
     pub(crate) clocks: Clocks,
-    /// The latest stamp of an entry that this node has acted upon. Its requests carry that.
+    /// The latest timestamp of an entry that this node has acted on. The node's requests carry it.
     pub(crate) latest_stamp: LatestTime,
 }
 
@@ -119,8 +119,8 @@ impl Peers {
         Box::pin(async move { self.own.upgrade()?.answer_call(self.local.id(), call).await.ok() })
     }
 
-    /// Whether another node answers at the place of one that asked to be taken in: that request is late then. Silence says nothing,
-    /// as the name of a new pod may lead nowhere yet.
+    /// Whether a different node answers at the address of the joining `node`, which means that the join request is
+    /// stale. No answer proves nothing, because a new pod's name may not resolve yet.
     pub(crate) async fn is_another_at(&self, node: &NodeRecord) -> bool {
         let (address, hello) = (self.local.address_of(node.ordinal), self.hello());
         let there =

@@ -1,6 +1,7 @@
-//! How long the pings of a connection take. They wait for no disk, so they tell a slow network from a slow disk.
+//! The ping round-trip times of a connection. Pings never wait for a disk, so they distinguish a slow network from a
+//! slow disk.
 //!
-//! They wait behind all other frames, there and back. So an answered one also tells how far the other node has read.
+//! Pings queue behind all other frames in both directions, so a pong also shows how far the peer has read.
 
 use std::{
     collections::VecDeque,
@@ -14,12 +15,13 @@ use super::deadline::TheirTime;
 
 /// How often a ping goes out.
 pub(super) const PING: Duration = Duration::from_millis(500);
-/// So many pings on end make a connection slow. They are counted and not timed: a node that was held up has missed only a few.
+/// This many consecutive slow pings mark a connection as slow. It is a count and not a duration, because a node that
+/// stalled has missed only a few pings.
 const COUNTED: usize = 10;
-/// Within this time a ping goes out behind a frame and is answered, where nothing holds it up.
+/// On an uncongested link, the ping that follows a frame is sent and answered within this time.
 const THROUGH: Duration = PING.saturating_mul(2);
 
-/// The last pings of one connection. They have no numbers, and are answered in their order.
+/// The recent pings of one connection. They are not numbered, and are answered in order.
 #[derive(Default)]
 pub(super) struct Pings(Mutex<State>);
 
@@ -27,24 +29,24 @@ pub(super) struct Pings(Mutex<State>);
 struct State {
     last_sent: Option<Instant>,
     unanswered: u32,
-    /// When the last one that was answered went out.
+    /// When the last answered ping was sent.
     read_until: Option<Instant>,
-    /// Nothing comes back, not even a sign of life.
+    /// Nothing is being received, not even a keepalive.
     is_silent: bool,
-    /// Those of the last ones that were answered.
+    /// The round-trip times of the last answered pings.
     round_trips: VecDeque<Duration>,
     their_time: TheirTime,
 }
 
 impl Pings {
-    /// One goes out now.
+    /// Records that a ping was sent.
     pub(super) fn sent(&self) {
         let mut state = self.state();
         state.last_sent = Some(Instant::now());
         state.unanswered = state.unanswered.saturating_add(1);
     }
 
-    /// The earliest one that had no answer has got it now.
+    /// Records the answer to the oldest unanswered ping.
     pub(super) fn answered(&self) {
         let mut state = self.state();
         let (Some(last_sent), Some(later)) = (state.last_sent, state.unanswered.checked_sub(1)) else { return };
@@ -56,44 +58,45 @@ impl Pings {
         state.round_trips.push_back(last_sent.elapsed() + PING * later);
     }
 
-    /// The answer that has just come has told the time of the connection.
+    /// Records the connection time from the pong that has just arrived.
     pub(super) fn learn_time(&self, time: u64) {
         let mut state = self.state();
-        // Only of the last one is it known exactly when it went out.
+        // The exact send time is known only for the last ping.
         let round_trip = state.last_sent.filter(|_| state.unanswered == 0).map(|sent| sent.elapsed());
         state.their_time.learn(time, round_trip);
     }
 
-    /// The deadline of a call that is waited for so long from now, in the time of the connection.
+    /// Returns the deadline that is `limit` from now, in connection time.
     pub(super) fn deadline(&self, limit: Duration) -> u64 {
         self.state().their_time.deadline(limit)
     }
 
-    /// A connection on which nothing comes back is kept while its large frames are taken. Nothing is waited for on it.
+    /// A silent connection stays open while the peer accepts its large frames, but callers do not extend their waits
+    /// for it.
     pub(super) fn set_silent(&self, is_silent: bool) {
         self.state().is_silent = is_silent;
     }
 
-    /// Whether each of the last ones took longer than this.
+    /// Whether all recent pings took longer than `limit`.
     pub(super) fn are_slower_than(&self, limit: Duration) -> bool {
         self.state().round_trips.iter().filter(|took| **took > limit).count() == COUNTED
     }
 
-    /// Whether a frame that either end sent at that time should be through by now, and may still be on its way.
+    /// Whether a frame that either end sent at `sent` should have arrived by now, but may still be in transit.
     pub(super) fn holds_up(&self, sent: Instant) -> bool {
         let state = self.state();
         !state.is_silent && sent.elapsed() >= THROUGH && state.read_until.is_none_or(|until| until <= sent)
     }
 
-    /// Ends when the answer to a call that is sent now is overdue: after `limit`, and later by as long as the call, and what the
-    /// other node has sent by then, are held up.
+    /// Waits until the answer to a call sent now is overdue: for `limit`, plus the time for which the link delays the
+    /// call and whatever the peer has sent by then.
     pub(super) async fn until_overdue(&self, limit: Duration) {
         self.until_through().await;
         sleep(limit.saturating_sub(2 * THROUGH)).await;
         self.until_through().await;
     }
 
-    /// Waits until all that either end has sent so far is through.
+    /// Waits until everything that either end has sent so far has arrived.
     async fn until_through(&self) {
         let now = Instant::now();
         sleep(THROUGH).await;

@@ -1,7 +1,7 @@
-//! With which nodes this one is linked both ways.
+//! Tracks which nodes this node is linked with in both directions.
 //!
-//! Each node asks and tells over the connections that it has made itself. So a node that this one reaches may be unable to say
-//! anything: docs/decisions/0027-links-that-work-one-way.md.
+//! Each node sends calls and messages over the connections that it dialled itself. So a node that this one reaches may
+//! be unable to send any: docs/decisions/0027-links-that-work-one-way.md.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,36 +14,37 @@ use tokio::{sync::watch, time::Instant};
 
 use super::Peers;
 
-/// How long a node that this one reaches may take to connect in turn. After a start it has names to look up first.
+/// How long a node that this one reaches may take to connect back. After a start it must resolve names first.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(5);
 
 /// The connections that other nodes make to this one.
 #[derive(Default)]
 pub(crate) struct Reach {
     incoming: Mutex<BTreeMap<NodeId, Incoming>>,
-    /// How often each node has answered: one of this one's own lanes to it has opened or closed, or it has connected.
+    /// Counts each node's signs of life: an outgoing lane to it opened or closed, or it connected to this node.
     answers: watch::Sender<BTreeMap<NodeId, u64>>,
-    /// The same at the last [`Reach::take_answered`].
+    /// The value of `answers` at the last [`Reach::take_answered`].
     taken: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 enum Incoming {
     Open,
-    /// Since the last one ended, or since this node's own link began, whichever is later.
+    /// Awaited since the last incoming connection closed or the outgoing link opened, whichever is later.
     Awaited(Instant),
 }
 
 impl Reach {
-    /// The connection of a node to this one has begun, or has ended.
+    /// Records that the incoming connection from `node` has opened or closed.
     pub(crate) fn connected(&self, node: NodeId, connected: bool) {
         self.nodes().insert(node, if connected { Incoming::Open } else { Incoming::Awaited(Instant::now()) });
-        // Its end says nothing: that of a node which is gone comes ten seconds late.
+        // A close is no sign of life: a dead node's connection closes ten seconds late.
         if connected {
             self.answered(node);
         }
     }
 
-    /// This node's own link to another one has begun, or has ended. The time for which that was away does not count against it.
+    /// Records that the outgoing link to `node` has opened or closed. The node's time away does not count towards its
+    /// time to connect back.
     pub(crate) fn dialled(&self, node: NodeId) {
         let mut nodes = self.nodes();
         if !matches!(nodes.get(&node), Some(Incoming::Open)) {
@@ -51,19 +52,19 @@ impl Reach {
         }
     }
 
-    /// A node has shown that it runs, as by a lane to it that has opened or closed.
+    /// Records a sign of life from `node`, such as a lane to it opening or closing.
     pub(crate) fn answered(&self, node: NodeId) {
         self.answers.send_modify(|answers| *answers.entry(node).or_default() += 1);
     }
 
-    /// Nodes that have answered since the last call, if only for a while.
+    /// Returns the nodes that have shown a sign of life since the last call, however briefly.
     pub(crate) fn take_answered(&self) -> BTreeSet<NodeId> {
         let now = self.answers.borrow().clone();
         let before = std::mem::replace(&mut *self.taken.lock().unwrap_or_else(PoisonError::into_inner), now.clone());
         now.into_iter().filter(|(node, times)| before.get(node) != Some(times)).map(|(node, _)| node).collect()
     }
 
-    /// Ends once one of these nodes has answered since the last [`Reach::take_answered`] before this call.
+    /// Resolves once one of `nodes` has shown a sign of life since the last [`Reach::take_answered`] before this call.
     pub(crate) fn until_answered(&self, nodes: BTreeSet<NodeId>) -> impl Future<Output = ()> + Send + use<> {
         let before = self.taken.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut answers = self.answers.subscribe();
@@ -86,8 +87,8 @@ impl Reach {
 }
 
 impl Peers {
-    /// Whether this node and another one are connected to each other now, this one by all lanes, and not slowly. Leadership is
-    /// given by this.
+    /// Whether this node and `node` are connected in both directions, with all outgoing lanes open and the link not
+    /// slow. Leadership transfers depend on this.
     pub(super) fn is_linked(&self, node: NodeId) -> bool {
         self.links.peer(node).is_some_and(|peer| peer.is_whole())
             && self.reach.is_connected(node)
@@ -105,29 +106,30 @@ impl Peers {
         self.links.peers().into_iter().map(|(node, _)| node).filter(|node| !self.is_within_reach(*node)).collect()
     }
 
-    /// Whether the network alone makes the answers of a node too late for a heartbeat: the Raft library waits for one only until
-    /// the next is due.
+    /// Whether network latency alone makes the heartbeat responses of `node` too late. The Raft library waits for a
+    /// response only until the next heartbeat is due.
     fn is_slow_to(&self, node: NodeId) -> bool {
         self.links.peer(node).is_some_and(|peer| peer.is_slower_than(self.local.settings.timing.heartbeat))
     }
 
-    /// Whether a node can be led from here: it gets entries, and its answers can renew a lease. This node itself counts.
+    /// Whether `node` can follow this node: it receives entries, and its responses can renew a lease. True for this
+    /// node itself.
     pub(crate) fn can_be_led(&self, node: NodeId) -> bool {
         self.can_send_entries(node) && !self.is_slow_to(node)
     }
 
-    /// Whether entries that are sent to a node can come there. This node itself counts.
+    /// Whether log entries can reach `node`. True for this node itself.
     pub(crate) fn can_send_entries(&self, node: NodeId) -> bool {
         node == self.local.id() || self.links.peer(node).is_some_and(|peer| peer.carries_entries())
     }
 
-    /// As [`Peers::is_linked`], but only the lane of calls counts, the other node has some time to connect, and this node itself
-    /// counts. What a node has is taken away by this.
+    /// Like [`Peers::is_linked`], but only the lane for calls counts, `node` has a grace period to connect back, and it
+    /// is true for this node itself. This decides when a node loses what it holds.
     pub(crate) fn is_within_reach(&self, node: NodeId) -> bool {
         self.reaches(node) && !self.reach.is_overdue(node)
     }
 
-    /// Whether what is sent to a node can come there.
+    /// Whether messages from this node can reach `node`.
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
         node == self.local.id() || self.links.peer(node).is_some_and(|peer| peer.is_reachable())
     }

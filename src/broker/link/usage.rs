@@ -1,8 +1,8 @@
-//! What nodes tell each other of their clients, for limits.
+//! The connection and channel counts that nodes exchange to enforce limits.
 
 use serde::{Deserialize, Serialize};
 
-/// Whose connections are counted together.
+/// A user or virtual host whose connections are counted together.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Account {
     User(String),

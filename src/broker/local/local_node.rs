@@ -1,4 +1,4 @@
-//! Who this node is, and the tasks that it runs.
+//! This node's identity, and the tasks that it runs.
 
 use std::sync::{
     Arc, Mutex, PoisonError, RwLock,
@@ -16,7 +16,7 @@ use crate::{
     settings::Settings,
 };
 
-/// The part of the memory of a node that is for what clients have under way: one of so many.
+/// The node's memory is divided by this to get the budget for clients' in-flight data.
 const FOR_CLIENTS: u64 = 4;
 
 /// This node itself: its settings, identity, store and tasks.
@@ -26,9 +26,9 @@ pub(crate) struct LocalNode {
     /// Locked by whoever writes the identity.
     file: tokio::sync::Mutex<IdentityFile>,
     identity: RwLock<Identity>,
-    /// Damage to this node's data for which it is being filled anew.
+    /// The data damage for which this node is being refilled.
     pub(crate) damage: Mutex<Option<Record>>,
-    /// Held while this node is formed or joins, or lets another one in.
+    /// Held while this node forms or joins a cluster, or admits another node.
     pub(crate) joining: tokio::sync::Mutex<()>,
     memory: Memory,
     memory_alarm: MemoryAlarm,
@@ -66,18 +66,18 @@ impl LocalNode {
         identity.membership.as_ref().map_or(0, |membership| membership.node)
     }
 
-    /// The number of this start: a higher one each time.
+    /// Returns the number of this start. It increases with each start.
     pub(crate) fn run(&self) -> u64 {
         self.identity.read().unwrap_or_else(PoisonError::into_inner).run
     }
 
-    /// Writes this node's place in its cluster. Whoever asks who it is does not wait for the disk: publishers do at each
-    /// message.
+    /// Persists this node's cluster membership. Readers of the identity do not wait for the disk, because publishers
+    /// read it for every message.
     pub(crate) async fn set_membership(&self, membership: Membership) -> Result<(), IdentityError> {
         self.change_identity(|identity| identity.membership = Some(membership)).await
     }
 
-    /// Changes what is known of this node before anything else is.
+    /// Applies `change` to this node's identity, first on disk and then in memory.
     pub(crate) async fn change_identity(&self, change: impl FnOnce(&mut Identity) + Send) -> Result<(), IdentityError> {
         let file = self.file.lock().await;
         let before = self.identity();
@@ -87,7 +87,8 @@ impl LocalNode {
             return Ok(());
         }
         let written = file.write_aside(new.clone()).await;
-        // It may be in the file all the same, and the next start would do what is said not to be noted.
+        // A failed write may still have reached the file. The next start would then act on a decision that was reported
+        // as not recorded.
         if written.is_err()
             && new.next != before.next
             && let Err(error) = file.write_aside(before).await
@@ -103,7 +104,7 @@ impl LocalNode {
         self.settings.peer_address.replace("{ordinal}", &ordinal.to_string())
     }
 
-    /// What clients have under way.
+    /// Returns the memory budget for clients' in-flight data.
     pub(crate) fn memory(&self) -> &Memory {
         &self.memory
     }
@@ -119,7 +120,7 @@ impl LocalNode {
     }
 
     pub(crate) fn is_over_high_water(&self) -> bool {
-        // That another node is short makes this one no shorter.
+        // A shortage on another node does not count here.
         self.memory_alarm.look((self.settings.memory_used)(), self.settings.memory_high_water)
     }
 }

@@ -1,4 +1,5 @@
-//! Whether this node takes too much memory for publishers to go on: docs/decisions/0019-one-budget-of-memory.md.
+//! The memory alarm, which blocks publishers while this node uses too much memory:
+//! docs/decisions/0019-one-budget-of-memory.md.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -7,7 +8,8 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long the alarm lasts just below the mark. What takes that memory may stay, however much is consumed.
+/// How long the alarm stays on while usage is just below the mark. That memory may never be freed, however many
+/// messages are consumed.
 const LASTS_BELOW: Duration = Duration::from_secs(60);
 
 /// When this node was last seen above its high-water mark, for as long as the alarm is on.
@@ -15,8 +17,8 @@ const LASTS_BELOW: Duration = Duration::from_secs(60);
 pub(crate) struct MemoryAlarm(Mutex<Option<Instant>>);
 
 impl MemoryAlarm {
-    /// Notes how many bytes are used now, and gives whether the alarm is on. So that it does not flap, it ends only well below the
-    /// mark, or after a while.
+    /// Records that `used` bytes are in use, and returns whether the alarm is on. To avoid flapping, the alarm clears
+    /// only well below `mark`, or after a while.
     pub(super) fn look(&self, used: u64, mark: u64) -> bool {
         let mut last_above = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if used > mark {

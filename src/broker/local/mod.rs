@@ -1,4 +1,4 @@
-//! This node itself. Every other room builds on this one.
+//! This node itself. Every other module builds on this one.
 //!
 //! | file | what is in it |
 //! |---|---|

@@ -7,14 +7,16 @@ use std::{
 
 use tokio::time::Instant;
 
-/// A node that was told to hand over has stopped by then, where it was to: its pod has a minute for that.
+/// A node that was told to hand over for a shutdown has stopped within this time: its pod has a one-minute grace
+/// period.
 const STOPS_WITHIN: Duration = Duration::from_secs(120);
-/// How long a node is in reserve that has handed over for slow links a second time. It is twice as long each further time.
+/// How long a node stays in reserve after its second hand-over due to slow links. It doubles with each further one.
 const FIRST_RESERVE: Duration = Duration::from_secs(15 * 60);
-/// Slow links count as the first where there were none for so long out of reserve. Longer than any hand-back waits.
+/// The backoff resets after this long out of reserve without slow links. It is longer than any wait before leadership
+/// is handed back.
 const REMEMBERED: Duration = Duration::from_secs(15 * 60);
 
-/// What has happened to this node that speaks against its leading.
+/// The events that count against this node as a leader.
 #[derive(Default)]
 pub(crate) struct Willingness(Mutex<State>);
 
@@ -22,11 +24,11 @@ pub(crate) struct Willingness(Mutex<State>);
 struct State {
     /// When it was last told to hand over all that it leads.
     handed_over: Option<Instant>,
-    /// When its stop began, once it has.
+    /// When the shutdown began, if it has.
     stops_since: Option<Instant>,
-    /// It has handed over for slow links, and these have not been quick since.
+    /// The node has handed over because of slow links, and they have not recovered since.
     is_slow: bool,
-    /// When that began last, and for how long it is in reserve from then on.
+    /// When the last slow period began, and how long the node is in reserve from then.
     reserve: Option<(Instant, Duration)>,
 }
 
@@ -36,26 +38,28 @@ impl Willingness {
         self.state().handed_over.is_none_or(|at| at.elapsed() >= STOPS_WITHIN)
     }
 
-    /// Whether it takes only what a leader cannot keep, and nothing that would merely be led better here.
+    /// Whether this node accepts only leadership that another leader cannot keep, and none for which it is merely the
+    /// better choice.
     pub(crate) fn is_in_reserve(&self) -> bool {
         let state = self.state();
         state.handed_over.is_some() || state.reserve.is_some_and(|(since, lasts)| since.elapsed() < lasts)
     }
 
-    /// It is told to hand over all that it leads.
+    /// Records that this node was told to transfer all its leadership.
     pub(crate) fn note_stop(&self) {
         self.state().handed_over = Some(Instant::now());
     }
 
-    /// It stops: gives since when. That is since it was told to hand over, where it has taken nothing since, as before a pod's
-    /// signal; else since this was first asked.
+    /// Returns when the shutdown began. That is when the node was told to hand over (as happens before a pod's signal),
+    /// if it has accepted no leadership since. Otherwise it is the first call of this method.
     pub(crate) fn stops_since(&self) -> Instant {
         let mut state = self.state();
         let told = state.handed_over.filter(|at| at.elapsed() < STOPS_WITHIN);
         *state.stops_since.get_or_insert(told.unwrap_or_else(Instant::now))
     }
 
-    /// It hands something over only because its links are slow. Where that comes back with its shards, these may be the cause.
+    /// Records a hand-over caused only by slow links. If they turn slow again when the node gets its shards back, the
+    /// shards may be the cause.
     pub(crate) fn note_slow(&self) {
         let mut state = self.state();
         if std::mem::replace(&mut state.is_slow, true) {
@@ -75,7 +79,7 @@ impl Willingness {
         }
     }
 
-    /// It is linked with most nodes, and not slowly.
+    /// Records that this node has links to a majority that are not slow.
     pub(crate) fn note_quick(&self) {
         self.state().is_slow = false;
     }

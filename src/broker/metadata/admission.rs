@@ -1,5 +1,6 @@
-//! How many changes of the catalogue clients have under way. Without a bound, thousands that reconnect make its log longer than
-//! an attempt lasts, and each attempt adds an entry. See docs/decisions/0058-changes-of-clients-take-turns.md.
+//! Limits the catalogue changes that clients have in flight. Without a limit, thousands of reconnecting clients build a
+//! log backlog that outlasts an attempt's timeout, and each retry adds an entry. See
+//! docs/decisions/0058-changes-of-clients-take-turns.md.
 
 use std::sync::Arc;
 
@@ -15,12 +16,12 @@ use tokio::{
 use super::CatalogueClient;
 use crate::refusal::unavailable;
 
-/// Changes that one node asks for at a time. Each takes one of the 1,024 requests of its link to the leader.
+/// Maximum changes in flight per node. Each uses one of the 1,024 request slots of the node's link to the leader.
 const ASKED: usize = 128;
-/// Entries that the leader has in its log and has not applied: four round trips to its followers.
+/// Maximum entries that the leader has appended but not applied: four round trips to its followers.
 const IN_LOG: usize = 256;
 
-/// The turns of what clients change. Who comes first gets one first.
+/// Permits for clients' catalogue changes, granted in FIFO order.
 pub(crate) struct Admission {
     asked: Semaphore,
     in_log: Arc<Semaphore>,
@@ -31,7 +32,7 @@ impl Admission {
         Self { asked: Semaphore::new(ASKED), in_log: Arc::new(Semaphore::new(IN_LOG)) }
     }
 
-    /// Waits for a turn to ask the leader, where the command needs one.
+    /// Waits for a permit to send `command` to the leader, if it needs one.
     pub(crate) async fn turn(&self, command: &Command, until: Instant) -> Result<Option<SemaphorePermit<'_>>, Refusal> {
         if !is_of_clients(command) {
             return Ok(None);
@@ -45,7 +46,8 @@ impl Admission {
     }
 }
 
-/// Whether clients can cause any number of such commands at once. By its kind: the leader is not told who has asked.
+/// Whether clients can cause any number of such commands at once. Decided by the command's type, because the leader
+/// does not know who requested it.
 pub(super) fn is_of_clients(command: &Command) -> bool {
     matches!(
         command,
@@ -64,7 +66,7 @@ pub(super) fn is_of_clients(command: &Command) -> bool {
 }
 
 impl CatalogueClient {
-    /// Has a command of clients applied once there is a place for it in the log. Given up before that, it leaves nothing.
+    /// Commits a client's command once it gets a permit for the log. If cancelled before that, it has no effect.
     pub(super) async fn propose_in_turn(
         &self,
         command: Bytes,
@@ -73,10 +75,11 @@ impl CatalogueClient {
         let open = self.replica.get().ok_or(ProposeError::NotLeader)?;
         let stopped = || ProposeError::Stopped("its node stops".into());
         let place = self.admission.in_log.clone().acquire_owned().await.map_err(|_| stopped())?;
-        // Not in the task: what was given up must not get into the log behind the next command of its channel.
+        // Propose outside the spawned task: a cancelled command must not enter the log after its channel's next
+        // command.
         let pending = open.propose(command, subject).await?;
         let (tell, told) = oneshot::channel();
-        // The entry keeps its place until it is applied or cut off the log, also where nobody waits for it any more.
+        // The entry keeps its permit until it is applied or truncated, even if the caller no longer waits.
         self.local.spawn(async move {
             let outcome = pending.applied().await;
             drop(place);

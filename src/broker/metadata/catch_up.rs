@@ -1,8 +1,8 @@
 //! How this node's copy of the catalogue catches up with the cluster's.
 //!
-//! Each node answers from its own copy, which may be behind: after a restart, while the node is cut off, or for the moment
-//! that a change takes to come here. What the copy has not is therefore not "not there": whoever would say so catches up
-//! first. Everybody who wants to at a time is served by one question to the catalogue's leader.
+//! Each node answers from its own replica, which may lag: after a restart, during a partition, or briefly while a
+//! change replicates. So a caller catches up before it reports that something does not exist. Concurrent callers share
+//! one request to the catalogue's leader.
 
 use std::{
     sync::{
@@ -22,23 +22,24 @@ use crate::{
     timeouts::{ATTEMPT, PATIENCE, PAUSE},
 };
 
-/// A node that did not catch up for so long is cut off from the majority.
+/// A node that has not caught up for this long counts as cut off from the majority.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(5);
-/// What a node knew of users when it caught up last counts for so long: docs/decisions/0021-users-at-a-broker-that-is-cut-off.md.
+/// How long a node trusts its user data after it last caught up:
+/// docs/decisions/0021-users-at-a-broker-that-is-cut-off.md.
 const USERS_COUNT_FOR: Duration = Duration::from_secs(15 * 60);
-/// A client that logs in waits so long for the majority. RabbitMQ's client for Java waits five seconds for an answer to its
-/// password, half of the time of its handshake.
+/// How long a login waits for the majority. RabbitMQ's Java client waits five seconds, half its handshake timeout, for
+/// an answer to its password.
 const LOGINS_WAIT_FOR: Duration = Duration::from_secs(4);
 
-/// Times that this node has caught up.
+/// Tracks when this node has caught up.
 #[derive(Default)]
 pub(crate) struct Currency {
-    /// How many times it began to.
+    /// The number of catch-up attempts started.
     begun: AtomicU64,
-    /// The last time that it did, by that count; held while it does.
+    /// The number of the last successful attempt. Locked while catching up.
     done: tokio::sync::Mutex<u64>,
     at: Mutex<Option<Instant>>,
-    /// When it did for the first time.
+    /// When this node first caught up.
     first: OnceLock<Instant>,
 }
 
@@ -47,17 +48,17 @@ impl Currency {
         *self.at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// It knows who may be let in.
+    /// Whether the user data is recent enough to authenticate clients.
     pub(crate) fn knows_users(&self) -> bool {
         self.at().is_some_and(|at| at.elapsed() < USERS_COUNT_FOR)
     }
 
-    /// It speaks with the majority of its cluster.
+    /// Whether this node is in contact with a majority of its cluster.
     pub(crate) fn is_current(&self) -> bool {
         self.at().is_some_and(|at| at.elapsed() < CUT_OFF_AFTER)
     }
 
-    /// How long ago it found that majority after its start; no time where it has not yet.
+    /// Returns the time since this node first caught up after its start, or zero if it has not yet.
     pub(crate) fn since_first(&self) -> Duration {
         self.first.get().map_or(Duration::ZERO, Instant::elapsed)
     }
@@ -71,11 +72,13 @@ fn cut_off() -> Refusal {
 }
 
 impl CatalogueClient {
-    /// Waits until this node knows who may be let in: what it knows when it starts, or when it was cut off for long, may be old.
+    /// Waits until the user data is recent enough to authenticate clients. It may be stale after a start or a long
+    /// partition.
     ///
     /// # Errors
     ///
-    /// As [`CatalogueClient::catch_up`], but after [`LOGINS_WAIT_FOR`]: while the client is there to be told.
+    /// As [`CatalogueClient::catch_up`], but after [`LOGINS_WAIT_FOR`], while the client is still waiting for an
+    /// answer.
     pub(crate) async fn know_users(&self) -> Result<(), Refusal> {
         if self.replica.get().is_some_and(|open| open.currency.knows_users()) {
             return Ok(());
@@ -83,8 +86,8 @@ impl CatalogueClient {
         timeout(LOGINS_WAIT_FOR, self.catch_up()).await.map_err(|_| cut_off())?
     }
 
-    /// As [`CatalogueClient::catch_up`], but a node that is cut off, or has not caught up since it started, says so at once: for those who
-    /// ask one node after the other, and wait for none as long as that takes to fail.
+    /// Like [`CatalogueClient::catch_up`], but fails immediately if this node is cut off or has not caught up since it
+    /// started. For callers that try one node after another, and would time out before a catch-up fails.
     ///
     /// # Errors
     ///
@@ -106,7 +109,7 @@ impl CatalogueClient {
         let until = Instant::now() + PATIENCE;
         let before = currency.begun.load(Ordering::SeqCst);
         let mut done = timeout_at(until, currency.done.lock()).await.map_err(|_| cut_off())?;
-        // Somebody began after this call, and has done it for all.
+        // Skipped if an attempt that started after this call has already succeeded.
         while *done <= before {
             let turn = currency.begun.fetch_add(1, Ordering::SeqCst) + 1;
             if matches!(timeout(ATTEMPT, self.follow_leader()).await, Ok(true)) {
@@ -122,7 +125,8 @@ impl CatalogueClient {
         Ok(())
     }
 
-    /// Asks the catalogue's leader how far it is, and goes as far; gives whether that was done.
+    /// Asks the catalogue's leader for its commit index, and waits until that is applied locally. Returns whether it
+    /// succeeded.
     async fn follow_leader(&self) -> bool {
         let Some(open) = self.replica.get() else { return false };
         let Some(leader) = open.group.leadership().borrow().leader else { return false };

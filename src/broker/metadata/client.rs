@@ -26,7 +26,7 @@ use crate::{
     timeouts::{PATIENCE, PAUSE},
 };
 
-/// How long a majority may take to say whom it follows. Mostly the leader knows without asking.
+/// The timeout for a quorum to confirm its leader. Usually the leader knows without asking.
 const MAJORITY_WITHIN: Duration = Duration::from_millis(500);
 
 /// Reads this node's replica of the catalogue, and proposes changes to its leader.
@@ -46,12 +46,12 @@ pub(crate) struct OpenCatalogue {
     pub(crate) group: Arc<Group<CatalogueMachine>>,
     pub(crate) applied: watch::Receiver<u64>,
     pub(crate) reconfiguring: tokio::sync::Mutex<()>,
-    /// Held while a command is put into the log whose subject is the nodes.
+    /// Held while a command about the nodes is appended to the log.
     pub(crate) proposing: tokio::sync::Mutex<()>,
-    /// The same for those that declare or remove a topic or a user: several, so that few of them wait for each other.
+    /// The same for commands that declare or remove a topic or user. The locks are striped to reduce contention.
     pub(crate) declaring: [tokio::sync::Mutex<()>; 32],
     pub(crate) currency: Currency,
-    /// Since when this copy is open.
+    /// When this replica was opened.
     pub(crate) since: Instant,
 }
 
@@ -82,12 +82,12 @@ impl CatalogueClient {
         Ok(read(&open.group.machine().catalogue))
     }
 
-    /// Waits until this node's copy of the catalogue has this entry; gives whether it has.
+    /// Waits a limited time for the local replica to apply entry `index`. Returns whether it did.
     pub(super) async fn wait_applied(&self, index: u64) -> bool {
         let Some(open) = self.replica.get() else { return false };
         let mut applied = open.applied.clone();
         let until = Instant::now() + PATIENCE;
-        // A copy that came by a snapshot does not count commands, so that is looked at too.
+        // Installing a snapshot does not advance `applied`, so check the group's index too.
         while *applied.borrow_and_update() < index && open.group.applied() < index {
             if matches!(timeout(PAUSE, applied.changed()).await, Ok(Err(_))) || Instant::now() >= until {
                 return false;
@@ -96,7 +96,7 @@ impl CatalogueClient {
         true
     }
 
-    /// Whether this node leads the catalogue, and a majority says so too.
+    /// Whether this node leads the catalogue, confirmed by a quorum.
     pub(crate) async fn leads_a_majority(&self) -> bool {
         let Some(open) = self.replica.get() else { return false };
         let leads = open.group.leadership().borrow().leading;
@@ -114,8 +114,8 @@ impl CatalogueClient {
         self.read(|catalogue| catalogue.records.shards.get(&shard).cloned()).ok().flatten()
     }
 
-    /// Nodes that were removed, and still vote in the catalogue: to change that may take their votes, and of two it does.
-    /// They are needed until the change is committed.
+    /// Returns the removed nodes that are still catalogue voters. The membership change may need their votes, and with
+    /// two voters it always does. They are needed until that change is committed.
     pub(crate) fn leaving(&self, nodes: &BTreeMap<NodeId, NodeRecord>) -> BTreeSet<NodeId> {
         self.replica.get().map(|open| removed_among(&open.group.cautious_view().voters, nodes)).unwrap_or_default()
     }

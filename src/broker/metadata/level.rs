@@ -1,4 +1,4 @@
-//! Levels: what the brokers of a cluster may write and say while it is upgraded, and some of them run an earlier version.
+//! Levels: what brokers may write and send during an upgrade, while some of them run an earlier version.
 //!
 //! | level | since | what it introduced |
 //! |---|---|---|
@@ -12,16 +12,17 @@
 //! | 8 | 0.1.0 | if avoidable, no zone holds so many replicas of a shard, or voters of the catalogue, that its loss breaks the quorum; a new queue keeps the nodes with the lowest ordinals |
 //! | 9 | 0.1.0 | queue attributes, dead letters, delays and transactions; headers and alternate exchanges, and bindings between exchanges; policies, virtual hosts, limits and topic permissions |
 //!
-//! A broker supports all levels up to its own, which it says as a link begins. That of the cluster is in the catalogue: who leads
-//! that raises it once every broker is there and supports the new one. A level that few clusters need is not raised to for its own
-//! sake, so that the others keep their way back: each says in [`Reached::of`] how it comes, also straight from level 1. What is new
-//! belongs to a new level, and is not written before the cluster has that:
+//! A broker supports all levels up to its own, which it announces when a link opens. The cluster's level is in the
+//! catalogue, whose leader raises it once every broker is reachable and supports the new level. A level that few
+//! clusters need is reached only on demand, so that the others can still downgrade. [`Reached::of`] defines how each
+//! level is reached, also directly from level 1. Anything new belongs to a new level, and is not written before the
+//! cluster has that level:
 //!
 //! - a catalogue command declares its level in `Command::level`;
 //! - code that writes anything else new, for a shard, a snapshot or another broker, checks [`CatalogueClient::level`];
 //! - if a command's behaviour changes, it changes from a given level of the catalogue on, on all replicas alike.
 //!
-//! A broker that meets what it does not know all the same, as it was started with an earlier version, stops there:
+//! A broker that still meets something unknown, because it was started with an earlier version, stops at that point:
 //! docs/decisions/0023-levels.md.
 
 use std::sync::atomic::Ordering;
@@ -39,21 +40,21 @@ use crate::{link::Hello, refusal::unavailable, timeouts::ATTEMPT};
 
 /// From this level on, an auto-delete queue is renewed when it is declared again, and its leader notes that it has a consumer.
 pub(crate) const LEVEL_OF_RENEWAL: u32 = 3;
-/// That of a cluster that was never raised.
+/// The level of a cluster that was never raised.
 const FIRST_LEVEL: u32 = 1;
 
-/// How a cluster comes to a level, once every broker is there and supports it. It brings those below it along.
+/// How a cluster reaches a level, once every broker is reachable and supports it. A level includes all lower ones.
 enum Reached {
     /// The catalogue's leader raises it.
     AtOnce,
-    /// The catalogue's leader raises it where this holds.
+    /// The catalogue's leader raises it if the predicate holds.
     Where(fn(&Catalogue) -> bool),
     /// The first command that needs it raises the cluster as it is applied.
     ByCommand,
 }
 
 impl Reached {
-    /// A new level says it here.
+    /// Returns how `level` is reached. Add new levels here.
     fn of(level: u32) -> Self {
         match level {
             LEVEL_OF_REMOVAL | LEVEL_OF_RESTORING_AGAIN | LEVEL_OF_SKIPPING | LEVEL_OF_QUEUE_RULES => Self::ByCommand,
@@ -65,7 +66,7 @@ impl Reached {
         }
     }
 
-    /// Whether the leader of this catalogue is to raise the cluster to it.
+    /// Whether the leader of `catalogue` should raise the cluster to this level.
     fn is_due(&self, catalogue: &Catalogue) -> bool {
         match self {
             Self::AtOnce => true,
@@ -76,7 +77,8 @@ impl Reached {
 }
 
 impl CatalogueClient {
-    /// The level of what may be written and said now: the cluster's, or 0 while a broker is there from before there were levels.
+    /// Returns the level that may be written and sent now: the cluster's, or 0 while a connected broker predates
+    /// levels.
     pub(crate) fn level(&self) -> u32 {
         let of_cluster = self.read(|catalogue| catalogue.level).unwrap_or(0).max(FIRST_LEVEL);
         let others = self.peers.links.peers().into_iter().filter_map(|(_, peer)| peer.level());
@@ -95,7 +97,7 @@ impl CatalogueClient {
         if self.has_queue_rules() {
             return Ok(());
         }
-        // In boxes: each caller would have room for them, and few get here.
+        // Boxed, so that this rare path does not enlarge every caller's future.
         Box::pin(self.catch_up()).await?;
         if !self.has_queue_rules() {
             Box::pin(self.propose_for_client(Command::RaiseToQueueRules)).await?;
@@ -114,18 +116,18 @@ impl CatalogueClient {
         ))
     }
 
-    /// Whether shards without queues may go: the cluster has the level for that, or can get it now.
+    /// Whether shards without queues may be removed: the cluster has the required level, or can reach it now.
     pub(crate) fn may_remove_shards(&self) -> bool {
         self.may_use(LEVEL_OF_REMOVAL)
     }
 
-    /// Whether a command of this level may be written: the cluster has that, or can get it by the command now.
+    /// Whether a command of `level` may be written: the cluster has that level, or the command can raise it now.
     pub(super) fn may_use(&self, level: u32) -> bool {
         level <= self.level() || (matches!(Reached::of(level), Reached::ByCommand) && self.all_support(level))
     }
 
-    /// Whether every node is there, and supports this level. Also one that was removed, while it votes in the catalogue: it would
-    /// end as too old, and to take its vote away may need it.
+    /// Whether every node is reachable and supports `level`. This includes a removed node that is still a catalogue
+    /// voter: it would exit as too old, and may be needed to commit its own removal from the voters.
     fn all_support(&self, level: u32) -> bool {
         let Ok(nodes) = self.read(|catalogue| catalogue.records.nodes.clone()) else { return false };
         let (own, leaving) = (self.local.id(), self.leaving(&nodes));
@@ -134,17 +136,19 @@ impl CatalogueClient {
         level <= self.local.settings.level && others.all(|(id, _)| supports(*id))
     }
 
-    /// Whether what another node proposes may get into the catalogue's log: what this one does not know would stop every copy.
+    /// Whether a peer's proposal may enter the catalogue's log. A command that this node does not know would stop every
+    /// replica.
     pub(crate) fn may_propose(command: &[u8]) -> bool {
         !matches!(CatalogueMachine::read(command), None | Some(Command::RaiseLevel { .. }))
     }
 
-    /// Whether a node is too old to be taken into the cluster.
+    /// Whether a node's version is too old to join the cluster.
     pub(crate) fn is_too_old(&self, hello: &Hello) -> bool {
         matches!(self.read(|catalogue| catalogue.level > hello.level), Ok(true))
     }
 
-    /// Raises the cluster's level, where this node leads the catalogue, and every other one is there and supports the new one.
+    /// Raises the cluster's level, if this node leads the catalogue and every other node is reachable and supports the
+    /// new level.
     pub(crate) async fn raise_level(&self) {
         let next = self.read(|catalogue| {
             let mut higher = catalogue.level.max(FIRST_LEVEL).saturating_add(1)..=self.local.settings.level;
@@ -161,7 +165,7 @@ impl CatalogueClient {
         }
     }
 
-    /// Whether the cluster has outgrown this node, which ends then.
+    /// Whether this node's version is too old for the cluster. If so, this also makes the node exit.
     pub(crate) fn is_outgrown(&self) -> bool {
         let is_outgrown = self.replica.get().is_some_and(|open| open.group.machine().is_outgrown());
         if is_outgrown {

@@ -13,7 +13,7 @@ use ferrymq_catalogue::{Answer, Catalogue, Command, LEVEL_OF_QUEUE_RULES, StateM
 use ferrymq_replication::{Applied, Machine, State, StateReader};
 use tokio::sync::watch;
 
-/// The catalogue, and how far it is.
+/// The catalogue's state machine and its applied index.
 pub(crate) struct CatalogueMachine {
     state: StateMachine,
     /// Index of the last command; changes with each.
@@ -50,12 +50,12 @@ impl CatalogueMachine {
         self.state.catalogue
     }
 
-    /// Returns a command as it is proposed.
+    /// Encodes a command for proposing.
     pub(crate) fn encode(command: &Command) -> Result<Bytes, postcard::Error> {
         StateMachine::encode(command)
     }
 
-    /// Reads a command; returns none where this version does not know it.
+    /// Decodes a command. Returns `None` if this version does not know it.
     pub(crate) fn read(command: &[u8]) -> Option<Command> {
         StateMachine::read(command)
     }
@@ -98,7 +98,7 @@ impl Machine for CatalogueMachine {
             self.applied.send_replace(at.index);
         }
         self.notify_of_users();
-        // Only what cannot be held in memory would fail here.
+        // This fails only for a value that does not fit in memory.
         postcard::to_allocvec(&answer).map(Bytes::from).unwrap_or_default()
     }
 

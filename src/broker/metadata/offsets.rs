@@ -1,5 +1,5 @@
-//! Logs that may have lost their ends skip offsets, so that a reader which comes back with one of before passes over nothing that
-//! is new: docs/decisions/0045-offsets-after-a-loss.md.
+//! A log that may have lost its tail skips offsets, so that a reader that returns with an old offset misses no new
+//! messages: docs/decisions/0045-offsets-after-a-loss.md.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use super::CatalogueClient;
 use crate::timeouts::PAUSE;
 
 impl CatalogueClient {
-    /// Has the logs of a shard skip offsets. This comes before the shard that goes on with them can begin: a replica looks once.
+    /// Makes the logs of `shard` skip offsets. This must happen before the shard that continues them can start, because
+    /// a replica checks only once.
     ///
-    /// Where the cluster cannot get the level for that within `patience`, they skip nothing: their messages are not to wait for a
-    /// broker that is away, or for an upgrade.
+    /// If the cluster cannot reach the required level within `patience`, the logs skip nothing: their messages must not
+    /// wait for an absent broker or an upgrade.
     pub(crate) async fn skip_offsets(&self, shard: u32, patience: Duration) -> Result<(), Refusal> {
         let time = task::time_of_day().saturating_add_signed(self.peers.ahead().unwrap_or(0));
         let Some(upto) = self.read(|catalogue| catalogue.beyond_all_offsets(shard, time))? else { return Ok(()) };
@@ -41,8 +42,8 @@ impl CatalogueClient {
         Ok(())
     }
 
-    /// What has the logs of a shard skip, where any are to. It is of no node, and counts as a later run the further they skip: the
-    /// shard takes it once, however many leaders write it.
+    /// Returns the request that makes the logs of `shard` skip offsets, if any must. It belongs to no node, and uses
+    /// the highest target offset as its run. So the shard applies it once, however many leaders write it.
     pub(crate) fn request_to_skip(&self, shard: u32) -> Option<Request> {
         let skipped = self.read(|catalogue| catalogue.skipped_in(shard)).ok()?;
         let session = skipped.iter().map(|(_, upto)| *upto).max()?;

@@ -1,6 +1,6 @@
-//! How a command gets into the catalogue's log. It may be held up for any time on its way. One that was decided by a look at the
-//! nodes does not get in where they have changed since (docs/decisions/0052-commands-that-come-late.md), nor a declaration where
-//! another one has come first (docs/decisions/0051-declarations-that-come-late.md).
+//! Proposes commands to the catalogue's log. A command may be delayed indefinitely on its way. One that was based on
+//! the state of the nodes is rejected if they have changed since (docs/decisions/0052-commands-that-come-late.md), and
+//! so is a declaration that another has overtaken (docs/decisions/0051-declarations-that-come-late.md).
 
 use bytes::Bytes;
 use ferrymq_catalogue::{Answer, Command, Denied, Subject};
@@ -19,17 +19,18 @@ use crate::{
 };
 
 impl CatalogueClient {
-    /// An entry that this node's copy of the catalogue has: whatever is read of it after this call is no older.
+    /// Returns an index that the local catalogue replica has applied. Any read after this call is at least that recent.
     pub(crate) fn applied_index(&self) -> u64 {
-        // The one counts only commands, and the other is told a moment late.
+        // `open.applied` counts only commands, and the group's index lags slightly.
         self.replica.get().map_or(0, |open| {
             let by_commands = *open.applied.borrow();
             by_commands.max(open.group.applied())
         })
     }
 
-    /// As [`CatalogueClient::propose`], unless the command's subject has changed behind the entry `seen`. Where it takes effect, that becomes
-    /// its own entry: the next step of the same work is not overtaken by this one.
+    /// Like [`CatalogueClient::propose`], but denied if the command's subject has changed after entry `seen`. On
+    /// success, `seen` (if set) advances to the command's own entry, so that the caller's next step does not count as
+    /// overtaken by this one.
     pub(crate) async fn propose_as_seen(&self, command: Command, seen: &mut Option<u64>) -> Result<Answer, Refusal> {
         let (index, answer) = self.commit(command, *seen).await?;
         self.wait_applied(index).await;
@@ -39,21 +40,22 @@ impl CatalogueClient {
         Ok(answer)
     }
 
-    /// Whether an exchange or a binding was removed behind the entry `seen`, as by an attempt whose answer was lost: what is there
-    /// now was made anew. Where this node does not catch up in time, it goes by what it has.
+    /// Whether an exchange or binding was removed after entry `seen`, for example by an attempt whose answer was lost.
+    /// If so, any that exists now was recreated. If this node does not catch up in time, it uses its replica as it is.
     async fn was_removed_since(&self, removed: Subject, seen: u64, until: Instant) -> bool {
-        // In a box: each change would have room for it, and few get here.
+        // Boxed, so that this rare path does not enlarge the future of every proposal.
         let _ = Box::pin(timeout_at(until.min(Instant::now() + ATTEMPT), self.catch_up())).await;
         self.replica.get().is_some_and(|open| open.group.machine().was_removed_since(removed, seen))
     }
 
-    /// Changes the catalogue, and waits a while for this node's own copy to have the change. That may never come, as to a node
-    /// that has removed itself.
+    /// Changes the catalogue, and waits a limited time for the local replica to apply the change. That may never
+    /// happen, for example on a node that has removed itself.
     pub(crate) async fn propose(&self, command: Command) -> Result<Answer, Refusal> {
         self.propose_as_seen(command, &mut None).await
     }
 
-    /// The same, but refused where this node's own copy does not get the change: what a client publishes next is routed by that.
+    /// Like `propose`, but fails if the local replica does not apply the change, because that replica routes the
+    /// client's next publish.
     pub(crate) async fn propose_for_client(&self, command: Command) -> Result<Answer, Refusal> {
         let (index, answer) = self.commit(command, None).await?;
         if !self.wait_applied(index).await {
@@ -64,15 +66,15 @@ impl CatalogueClient {
         Ok(answer)
     }
 
-    /// Has the catalogue's leader apply a command; gives the entry that it is, and the answer. One that must not come
-    /// late names the entry that was `seen` before it was decided.
+    /// Commits a command through the catalogue's leader. Returns its entry index and the answer. For a command that
+    /// must not arrive late, `seen` is the entry that the caller had seen before deciding on it.
     ///
-    /// One that removes an exchange or a binding is not sent again where that was removed behind what this node's copy has now.
-    /// So who asks for it has caught up, or goes by that copy.
+    /// A command that removes an exchange or binding is not retried if its target was removed after the local replica's
+    /// current index. So the caller must have caught up, or base its decision on that replica.
     pub(super) async fn commit(&self, command: Command, seen: Option<u64>) -> Result<(u64, Answer), Refusal> {
         self.may_write(&command)?;
         let bytes = CatalogueMachine::encode(&command).map_err(|error| unavailable(&error.to_string()))?;
-        // Its leader would refuse it each time, which would look like a cluster without a majority.
+        // The leader would reject every attempt, which would look like a lost quorum.
         if let Some(most) = self.replica.get().map(|open| open.group.most_command_bytes())
             && bytes.len() > most
         {
@@ -115,7 +117,7 @@ impl CatalogueClient {
         }
     }
 
-    /// Proposes a command of the catalogue, where this node leads it.
+    /// Proposes a catalogue command, if this node leads the catalogue.
     pub(crate) async fn propose_here(&self, command: Bytes, seen: Option<u64>) -> Result<(u64, Vec<u8>), ProposeError> {
         let open = self.replica.get().ok_or(ProposeError::NotLeader)?;
         let read = CatalogueMachine::read(&command);
@@ -124,7 +126,8 @@ impl CatalogueClient {
             return self.propose_in_turn(command, subject).await;
         }
         let pending = if let Some(Command::AddNode(node)) = read {
-            // Here, as it may have been held up anywhere on its way; and no later node gets into the log between the look and this.
+            // Checked here, because the command may have been delayed anywhere on its way. The lock keeps a newer node
+            // out of the log between the check and the proposal.
             let _one_at_a_time = self.local.joining.lock().await;
             if self.peers.is_another_at(&node).await {
                 let denied = Answer::Denied(Denied::Not { reason: "another broker answers at that place".into() });
@@ -142,7 +145,7 @@ impl CatalogueClient {
 }
 
 impl OpenCatalogue {
-    /// What is held while a command of this subject is put into the log.
+    /// Returns the lock that is held while a command about `subject` is appended to the log.
     fn turn_of(&self, subject: Subject) -> &Mutex<()> {
         match subject {
             Subject::Nodes => &self.proposing,
@@ -150,14 +153,14 @@ impl OpenCatalogue {
         }
     }
 
-    /// Takes a command for the log.
+    /// Proposes a command while holding the lock of its subject.
     pub(crate) async fn propose(&self, command: Bytes, subject: Subject) -> Result<Pending, ProposeError> {
         let _turn = self.turn_of(subject).lock().await;
         self.group.propose(command).await
     }
 
-    /// Has a command applied, unless its subject has changed behind the entry `seen`. Gives the entry at which that was decided,
-    /// and the answer. Nothing else of that subject is proposed for the time of two commits.
+    /// Commits a command, unless its subject has changed after entry `seen`. Returns the index at which that was
+    /// decided, and the answer. Blocks other proposals about the subject for two commits.
     pub(crate) async fn propose_unless_overtaken(
         &self,
         command: Bytes,
@@ -169,16 +172,17 @@ impl OpenCatalogue {
         let _turn = self.turn_of(subject).lock().await;
         let term_now = || self.group.leadership().borrow().term;
         let term = term_now();
-        // Behind this, the machine has all that is in the log: also what nobody waits for any more.
+        // After this no-op, the state machine has applied the whole log, including proposals that their callers
+        // abandoned.
         let (index, _) = self.group.propose_in(term, nothing).await?.applied().await?;
         if !self.group.machine().is_same_since(subject, seen) {
             return Ok((index, encode(&Answer::Denied(Denied::Overtaken)).to_vec()));
         }
         let until = Instant::now() + ATTEMPT;
         loop {
-            // This node may be held up here, too, and lead again after another one has.
+            // Pin the term: this node may stall here too, and regain leadership after another node has led.
             match self.group.propose_in(term, command.clone()).await?.applied().await {
-                // On slow disks its lease has run out over the first commit, and would again if all began anew.
+                // On slow disks the lease expires during the first commit, and would expire again if we started over.
                 Err(ProposeError::NotLeader) if term_now() == term && Instant::now() < until => sleep(PAUSE).await,
                 outcome => return outcome.map(|(index, answer)| (index, answer.to_vec())),
             }

@@ -9,15 +9,15 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use super::CatalogueClient;
 use crate::refusal::unavailable;
 
-/// Places among patterns that a key is followed to by the task of its publisher: some tens of microseconds.
+/// How many pattern positions a publisher's own task may visit to match a key. That takes some tens of microseconds.
 const PLACES_AT_ONCE: usize = 512;
 
-/// Turns for keys that lead to more: they have half of the cores at most.
+/// Permits for matches that visit more positions. They use at most half of the cores.
 static COSTLY: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1))));
 
-/// Returns the queues of a message, each once; nothing where the process ends. A costly match waits for its turn on another
-/// thread: on this one, every client that it serves would wait for the milliseconds.
+/// Returns a message's queues without duplicates, or `None` if the process is ending. A costly match waits for a permit
+/// and runs on another thread, because here it would stall every client of this thread for milliseconds.
 pub(crate) async fn find_queues(queues: Queues, key: &str) -> Option<Vec<Target>> {
     if let Some(found) = queues.find_within(PLACES_AT_ONCE, key) {
         return Some(found);
@@ -26,7 +26,7 @@ pub(crate) async fn find_queues(queues: Queues, key: &str) -> Option<Vec<Target>
     in_turn(move || queues.find(&key)).await
 }
 
-/// Takes a walk to its end. Its costly matches wait for their turn in the same way.
+/// Runs a walk to completion. Its costly matches are offloaded in the same way.
 pub(crate) async fn finish_walk(catalogue: &CatalogueClient, walk: Box<Walk>) -> Result<Destinations, Refusal> {
     Ok(finish_walk_with_misses(catalogue, walk).await?.0)
 }

@@ -56,8 +56,8 @@ impl Receive for Parts {
         if matches!(call, Call::Join { .. }) && self.catalogue.is_too_old(from) {
             return Ok(encode(&Reply::TooOld));
         }
-        // A link answers only so many requests at a time, and who has given up on one asks again beside it. Those that make a
-        // node a member are waited for longer, over connections of their own.
+        // A link handles a limited number of requests at a time, and a caller that times out retries while its first
+        // request still runs. Calls that make a node a member have a longer timeout and their own connections.
         let wanted_for = if matches!(call, Call::Adopt { .. } | Call::Join { .. }) { PATIENCE } else { ATTEMPT };
         match timeout(wanted_for, self.answer_call(from.node, call)).await {
             Ok(answer) => answer.map(|reply| encode(&reply)),
@@ -87,12 +87,13 @@ impl Receive for Parts {
 }
 
 impl Parts {
-    /// Returns whether a node of the cluster says hello that has started again, to the first of its connections only.
+    /// Returns whether `hello` comes from a cluster member that has restarted. True only for the first connection of
+    /// the new run.
     fn note_run(&self, hello: &Hello) -> bool {
         let mut runs = self.peers.runs.lock().unwrap_or_else(PoisonError::into_inner);
         let has_started = has_started_again(&mut runs, hello) && hello.node != 0;
         if has_started {
-            // Under the lock: its other connections are served as soon as they find this run.
+            // Under the lock, because the node's other connections are served as soon as they see this run.
             self.peers.leaders.note_start(hello.node);
         }
         has_started
@@ -112,7 +113,7 @@ impl Parts {
                 }
             }
             Tell::Deliver { shard, term, to, queue, messages } => {
-                // Another node may have heard that the consumer left before it attached it.
+                // A remote leader may have received the consumer's detach before it attached the consumer.
                 if !self.shards.deliver(shard, term, to.consumer, queue, messages) && from != self.local.id() {
                     self.peers.notify(from, Notice::Detach { shard, queue: queue.get(), consumer: to.consumer });
                 }
@@ -127,7 +128,8 @@ impl Parts {
             Notice::Leads { shards, alarm, accepts, epoch, time, is_short_of_memory } => {
                 self.peers.leaders.note_memory(from, is_short_of_memory);
                 self.peers.clocks.learn(from, time);
-                // Not only by upkeep, which may be opening replicas for long while the first of them lead.
+                // Do not leave this to upkeep, which may spend a long time opening replicas while the first ones
+                // already lead.
                 self.replicas.set_clocks();
                 self.on_leads(from, shards, alarm, accepts, epoch);
             }
@@ -299,7 +301,7 @@ impl Parts {
         })
     }
 
-    /// A node told what it leads.
+    /// Handles a node's report of the shards that it leads.
     pub(crate) fn on_leads(
         &self,
         from: NodeId,
@@ -318,11 +320,11 @@ impl Parts {
         self.sessions.update_blocked();
     }
 
-    /// A node came within reach, or went out of it.
+    /// Handles `node` becoming reachable or unreachable.
     pub(crate) fn on_reachable(&self, node: NodeId, reachable: bool) {
         if reachable {
             self.replicas.doubt(node);
-            // What was told it may not have come either, nor what it gave to a get: it is to ask about that.
+            // Messages to the node, and its answers to gets, may have been lost too, so it must request a resync.
             self.peers.notify(node, Notice::Doubt);
             return self.shards.send_again_to(node);
         }
@@ -330,8 +332,9 @@ impl Parts {
     }
 }
 
-/// Notes which run of a node says hello; gives whether another one did before it. What an earlier run has sent may come last:
-/// the next connection of this one would be taken for a start then, and its consumers would lose what they hold.
+/// Records the run in `hello`, and returns whether it supersedes a known run. Keeps the highest run, because a hello of
+/// an earlier run may arrive last. Otherwise the current run's next connection would look like a restart, and its
+/// consumers would lose their unsettled messages.
 fn has_started_again(runs: &mut BTreeMap<NodeId, u64>, hello: &Hello) -> bool {
     let known = runs.entry(hello.node).or_insert(hello.run);
     let is_later = *known < hello.run;
@@ -339,7 +342,7 @@ fn has_started_again(runs: &mut BTreeMap<NodeId, u64>, hello: &Hello) -> bool {
     is_later
 }
 
-/// Compares without telling by its time where they differ.
+/// Compares two strings without revealing through timing where they differ.
 fn same(a: &str, b: &str) -> bool {
     a.len() == b.len() && a.bytes().zip(b.bytes()).fold(0, |differ, (a, b)| differ | (a ^ b)) == 0
 }

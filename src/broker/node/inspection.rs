@@ -1,4 +1,4 @@
-//! What a simulation sees of a node that nobody else does. Only with the feature `simulation`.
+//! Node internals that only simulations inspect. Requires the feature `simulation`.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -15,11 +15,11 @@ pub struct ReplicaState {
     pub shard: u32,
     /// Index of the last entry that was applied.
     pub applied: u64,
-    /// Of equal states, this is equal.
+    /// A hash of the state. Equal states have equal digests.
     pub digest: u64,
     /// This replica leads.
     pub leading: bool,
-    /// It stopped for good.
+    /// The replica has stopped permanently.
     pub failed: bool,
     /// The shard's time or, if later, the last deadline of its messages, in milliseconds since 1970; 0 until it has rules.
     pub time: u64,
@@ -27,7 +27,7 @@ pub struct ReplicaState {
     pub locked: usize,
     /// Transactions that wait for their decision.
     pub prepared: usize,
-    /// Decisions that it keeps as their home.
+    /// Transaction decisions that this shard stores as their home shard.
     pub decided: usize,
     /// Queues with dead letters or delayed messages that are not routed yet.
     pub scheduled: usize,
@@ -55,8 +55,8 @@ impl Node {
         states
     }
 
-    /// A message that this node does not have, though the state of one of its replicas speaks of it; nothing where all are
-    /// there. Reads every message: damage that shows by that ends the node.
+    /// Describes a message that a replica's state refers to but this node lacks, or returns `None` if none is missing.
+    /// Reads every message; any damage found that way stops the node.
     #[must_use]
     pub fn lacks(&self) -> Option<String> {
         let mut replicas = self.parts().replicas.all();
@@ -64,19 +64,19 @@ impl Node {
         replicas.iter().find_map(|(shard, replica)| lacking(*shard, &replica.group))
     }
 
-    /// Writes the states of all shards now, as upkeep does when their logs have grown. Waits for the journal where that is
+    /// Writes the states of all shards now, as upkeep does when their logs have grown. Waits for the journal if it is
     /// behind.
     pub async fn write_states(&self) {
         for (_, replica) in self.parts().replicas.all() {
-            // One that stops meanwhile writes none.
+            // A replica that stops meanwhile writes no state.
             let _ = replica.group.base().await;
         }
     }
 
-    /// Writes again all that is needed of the journal, as upkeep does where there is little space, so that the rest can go.
+    /// Rewrites the live data in the journal so that the rest can be deleted, as upkeep does when space is low.
     pub async fn clean(&self) {
         if let Some(open) = self.parts().catalogue.replica.get() {
-            // One that cannot be written to any more ends its node.
+            // A replica that can no longer be written to stops its node.
             let _ = open.group.upkeep(u64::MAX).await;
         }
         for (_, replica) in self.parts().replicas.all() {
@@ -95,7 +95,7 @@ fn lacking(shard: u32, group: &Group<ShardState>) -> Option<String> {
         }
         places
     };
-    // Not with the machine locked: whoever has the log locked may lock that.
+    // Read without the state machine's lock: a holder of the log's lock may take it.
     let is_there = |queue: QueueId, place: Location| {
         let Ok(entry) = group.command(place.entry) else { return false };
         let opened = group.machine().machine().open(place.entry, entry);
@@ -124,7 +124,7 @@ fn state_of<M: Machine>(shard: u32, group: &Group<M>) -> ReplicaState {
     let view = group.view();
     let mut digest = DefaultHasher::new();
     let state = group.machine().snapshot();
-    // One that cannot be written ends its node.
+    // A state that cannot be written stops its node.
     in_memory(&*state).unwrap_or_default().hash(&mut digest);
     let (digest, leading) = (digest.finish(), view.leadership.leading);
     ReplicaState { shard, applied: view.applied, digest, leading, failed: view.failed, ..ReplicaState::default() }

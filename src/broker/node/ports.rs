@@ -1,4 +1,4 @@
-//! The node as the port of front ends.
+//! Implements the `Broker` port that front ends call.
 
 use ferrymq_core::{Broker, EventSender, Identity, Kind, Login, LoginRefused, Refusal, VirtualHostName};
 

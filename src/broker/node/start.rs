@@ -1,4 +1,4 @@
-//! Starting a node, and what it is asked from outside.
+//! Node startup, and the node's public API.
 
 use std::{
     io,
@@ -29,10 +29,10 @@ use crate::{
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its identity.
+    /// The identity file cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Its journal or snapshots.
+    /// The journal or snapshots cannot be opened.
     #[error(transparent)]
     Store(#[from] OpenError),
     /// Its journal is gone, and so are its votes.
@@ -41,7 +41,7 @@ pub enum StartError {
         /// Where the journal was.
         path: PathBuf,
     },
-    /// Its data is damaged, and no other node is known that could fill it anew.
+    /// The data is damaged, and no other node is known that could refill this one.
     #[error(
         "the data of this broker is damaged at byte {offset} of {file}, and no other broker is known that could fill it anew: \
          {problem}; `ferrymq ctl journal verify {directory}` shows all that is damaged; restore {directory} from a backup, or \
@@ -57,10 +57,10 @@ pub enum StartError {
         /// What is wrong, as a sentence.
         problem: String,
     },
-    /// Damaged data was not set aside.
+    /// Damaged data could not be set aside.
     #[error(transparent)]
     SetAside(#[from] SetAsideError),
-    /// Its copy of the catalogue.
+    /// The catalogue replica cannot be opened.
     #[error("cannot open the catalogue")]
     Catalogue(#[source] io::Error),
     /// Its disk failed while it started, as it may at any time later: see [`Node::failure`].
@@ -71,22 +71,22 @@ pub enum StartError {
         /// What failed, as a sentence.
         reason: String,
     },
-    /// The thread that reads its log.
+    /// The log reader thread cannot be started.
     #[error("cannot start the thread that reads the log")]
     Reader(#[source] io::Error),
-    /// Its data directory.
+    /// The data directory cannot be created or used.
     #[error("cannot make the data directory {directory}")]
     Directory {
         /// The directory.
         directory: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
 impl StartError {
-    /// Another process has the journal open, as one that has noted damage and has not ended yet.
+    /// Whether another process has the journal open, for example one that has recorded damage and has not exited yet.
     pub(crate) fn is_in_use(&self) -> bool {
         match self {
             Self::Store(error) => error.is_in_use(),
@@ -95,7 +95,7 @@ impl StartError {
         }
     }
 
-    /// What the disk no longer has as it was written, where that is why.
+    /// Returns the data corruption that caused this error, if any.
     pub(crate) fn damage(&self) -> Option<Damage> {
         match self {
             Self::Identity(error) => error.damage(),
@@ -106,7 +106,7 @@ impl StartError {
     }
 }
 
-/// A node. Cheap to clone; the same one.
+/// A handle to a node. Cheap to clone; clones share the node.
 #[derive(Clone)]
 pub struct Node(pub(super) Arc<Parts>);
 
@@ -135,7 +135,8 @@ impl Node {
         parts.shards.consumers().begin(parts.local.run());
         tracing::info!(node = parts.local.id(), uuid = parts.local.identity().uuid, run = parts.local.run(), "starts");
         parts.local.spawn(listen(links, parts.clone()));
-        // It runs on, and says which cluster it is of: the operator keeps a volume of another one by that.
+        // Keep running and report which cluster the data belongs to. The operator relies on that to keep another
+        // cluster's volume.
         if let Some(why) = parts.lifecycle.misplaced() {
             tracing::error!(why, "its catalogue is not opened");
             return Ok(Self(parts));
@@ -143,7 +144,7 @@ impl Node {
         parts.local.spawn(parts.sessions.clone().bring_put_off());
         parts.local.spawn(parts.sessions.clone().find_left_behind());
         if parts.local.identity().membership.is_some() {
-            // Whoever adopts it by a link may be at it as well.
+            // An `Adopt` call may be opening the catalogue concurrently.
             let _one_at_a_time = parts.local.joining.lock().await;
             parts.lifecycle.open_catalogue().await.map_err(|error| {
                 match parts.local.store.failure().borrow().clone() {
@@ -165,38 +166,38 @@ impl Node {
         &self.0
     }
 
-    /// What ended this node's disk, once something has: the process must end then.
+    /// Returns a watch that holds the reason once this node's disk has failed. The process must then exit.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.local.store.failure()
     }
 
-    /// What its journal waits for from the disk just now. Where that never ends, the process must.
+    /// Returns the disk operation that the journal is waiting for. If it never completes, the process must exit.
     #[must_use]
     pub fn disk_wait(&self) -> Option<DiskWait> {
         self.0.local.store.disk_wait()
     }
 
-    /// The budget for what its clients have under way.
+    /// Returns the memory budget for clients' in-flight data.
     #[must_use]
     pub fn memory(&self) -> Memory {
         self.0.local.memory().clone()
     }
 
-    /// Its identity.
+    /// Returns this node's UUID.
     #[must_use]
     pub fn uuid(&self) -> String {
         self.0.local.identity().uuid
     }
 
-    /// Its cluster, and its number there.
+    /// Returns this node's cluster id and node number.
     #[must_use]
     pub fn membership(&self) -> Option<(String, u64)> {
         self.0.local.identity().membership.map(|membership| (membership.formed_as().to_owned(), membership.node))
     }
 
-    /// Whether its cluster was ever formed, as far as it knows by itself: not where it was only given its place there. None
-    /// where it does not know, as what it has of the catalogue is not known to be committed yet.
+    /// Whether the cluster was ever formed, judging by local state. False if this node was only assigned its
+    /// membership. `None` if its catalogue entries are not known to be committed yet.
     #[must_use]
     pub fn was_formed(&self) -> Option<bool> {
         let formed = matches!(self.0.catalogue.read(|catalogue| catalogue.is_formed()), Ok(true));
@@ -204,27 +205,29 @@ impl Node {
         if formed { Some(true) } else { is_pristine().then_some(false) }
     }
 
-    /// How many nodes have begun a catalogue in which the cluster is not formed yet. None unless it leads that, and all of them
-    /// follow it: no other one can have formed the cluster then, and none has lost its data.
+    /// Returns how many nodes have started a catalogue in which the cluster is not formed yet. `None` unless this node
+    /// leads that catalogue and all of them follow it: then no other node can have formed the cluster, and none has
+    /// lost its data.
     #[must_use]
     pub fn begun_by(&self) -> Option<u32> {
         self.0.lifecycle.begun_by()
     }
 
-    /// The directory, in its data directory, in which it has last set its data aside; none once it is filled anew.
+    /// Returns the subdirectory of the data directory where this node last set its data aside, or `None` once the node
+    /// is refilled.
     #[must_use]
     pub fn set_aside(&self) -> Option<String> {
         let damage = self.0.local.damage.lock().unwrap_or_else(PoisonError::into_inner);
         damage.as_ref().and_then(|damage| damage.sets.last().cloned())
     }
 
-    /// The shard in which its scrubbing stands at something that is damaged or unreadable.
+    /// Returns the shard in which scrubbing has stopped at damaged or unreadable data.
     #[must_use]
     pub fn faulty_shard(&self) -> Option<u32> {
         self.0.replicas.scrub_figures().shard
     }
 
-    /// Where it is in its life, and why, as a sentence.
+    /// Returns this node's lifecycle phase, and a sentence that explains it.
     #[must_use]
     pub fn phase(&self) -> (Phase, String) {
         self.0.lifecycle.phase()
@@ -236,20 +239,21 @@ impl Node {
         self.0.lifecycle.phase().0 == Phase::Serving
     }
 
-    /// The node in figures. Takes some milliseconds where it leads many queues: call it where blocking is allowed.
+    /// Returns this node's statistics. Takes some milliseconds if it leads many queues, so call it where blocking is
+    /// allowed.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.0.admin.statistics()
     }
 
-    /// The shards that it leads, and at most so many of their queues whose names begin with a prefix, one by one. Call it
+    /// Lists the shards that this node leads, and up to `most` of their queues whose names start with `prefix`. Call it
     /// where blocking is allowed.
     #[must_use]
     pub fn objects(&self, prefix: &str, most: usize) -> Objects {
         self.0.admin.objects(prefix, most)
     }
 
-    /// Forms a cluster. Sent again, it goes on where it was.
+    /// Forms a cluster. A repeated call resumes where the last one stopped.
     ///
     /// # Errors
     ///
@@ -258,55 +262,55 @@ impl Node {
         self.0.lifecycle.form(formation).await
     }
 
-    /// What the cluster looks like from here.
+    /// Returns this node's view of the cluster.
     ///
     /// # Errors
     ///
-    /// A sentence: it is not formed, or this node's copy of the catalogue is not there yet.
+    /// A message: the cluster is not formed, or this node has no catalogue replica yet.
     pub async fn cluster(&self) -> Result<ClusterView, String> {
         self.0.lifecycle.cluster_view().await
     }
 
-    /// Whether every shard of this node keeps its majority, in sync, without it.
+    /// Whether every shard on this node keeps an in-sync quorum without it.
     pub async fn safe_to_stop(&self) -> SafeToStop {
         self.0.lifecycle.safe_to_stop().await
     }
 
-    /// Empties a node, so that it can be removed; or lets it have its share again. What it holds goes to others, one shard
-    /// after the other: how far that is shows in [`NodeView::replicas`](crate::NodeView::replicas).
+    /// Drains a node so that it can be removed or, if `draining` is false, gives it its share again. Its replicas move
+    /// to other nodes one shard at a time; [`NodeView::replicas`](crate::NodeView::replicas) shows the progress.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: the others could not hold what it has.
+    /// [`PlacementRefusal`]: the other nodes could not take its replicas.
     pub async fn drain(&self, ordinal: u32, draining: bool) -> Result<(), PlacementRefusal> {
         self.0.lifecycle.drain(ordinal, draining).await
     }
 
-    /// Notes in which zone a node is. Shards that are in fewer zones by that than they could be are moved, one after the other.
+    /// Records a node's zone. Shards that then span fewer zones than they could are moved, one at a time.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: there is no such node, or it cannot be noted now.
+    /// [`PlacementRefusal`]: there is no such node, or the zone cannot be recorded now.
     pub async fn set_zone(&self, ordinal: u32, zone: String) -> Result<(), PlacementRefusal> {
         self.0.lifecycle.set_zone(ordinal, zone).await
     }
 
-    /// Takes a node out of the cluster, for good, that was emptied; success where it is not there.
+    /// Permanently removes a drained node from the cluster. Succeeds if the node does not exist.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: it was not told to be emptied, or still holds something.
+    /// [`PlacementRefusal`]: the node was not told to drain, or is not empty yet.
     pub async fn remove_node(&self, ordinal: u32) -> Result<(), PlacementRefusal> {
         self.0.lifecycle.remove_node(ordinal).await
     }
 
-    /// Gives up a shard of which no majority can come back: its queues go on with what is left. Returns what may be missing; a dry
-    /// run changes nothing.
+    /// Gives up a shard that has permanently lost its quorum. Its queues continue with the remaining data. Returns what
+    /// may be missing; a dry run changes nothing.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: a majority may come back, not every node says what it has, or what is left has another fingerprint
-    /// than is expected.
+    /// [`PlacementRefusal`]: a quorum may come back, not every node reports what it has, or the fingerprint of the
+    /// remaining data differs from `expected`.
     pub async fn give_up_shard(
         &self,
         shard: u32,
@@ -316,19 +320,19 @@ impl Node {
         self.0.lifecycle.give_up_shard(shard, dry_run, expected).await
     }
 
-    /// Has a cluster of which most nodes lost their data at one time go on with what this one has, and others that are left. Gives
-    /// what that is, and what may be missing; a dry run changes nothing. Else [`Node::failure`] says soon that this node is to be
-    /// started again: it does it then.
+    /// Recovers a cluster in which most nodes lost their data at once, using the data of this node and other survivors.
+    /// Returns what remains and what may be missing; a dry run changes nothing. Otherwise [`Node::failure`] soon
+    /// requests a restart, and the node performs the recovery at that start.
     ///
     /// # Errors
     ///
-    /// [`PlacementRefusal`]: enough nodes are there to go on by themselves, or another one has more.
+    /// [`PlacementRefusal`]: enough nodes remain to continue without recovery, or another node has more data.
     pub async fn recover(&self, dry_run: bool) -> Result<Recovery, PlacementRefusal> {
         self.0.lifecycle.recover(dry_run).await
     }
 
-    /// An entry of the catalogue that no change lies behind which was answered before this call. A declaration that names it as
-    /// `seen` is refused as unavailable where the same topic or user was declared or removed behind it.
+    /// Returns a catalogue index that covers every change answered before this call. A declaration that passes it as
+    /// `seen` is refused as unavailable if the same topic or user was declared or removed after that index.
     ///
     /// # Errors
     ///
@@ -347,7 +351,7 @@ impl Node {
         self.declare_topic_moving(topic, &[], seen).await
     }
 
-    /// Declares a topic. Of the queues that are taken out of it, those that are `moving` to another one stay, also empty.
+    /// Declares a topic. Queues that are dropped from it but are `moving` to another topic are kept, even if empty.
     ///
     /// # Errors
     ///
@@ -365,23 +369,25 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, and what it knows may be old.
+    /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, so its data may be stale.
     pub async fn topics(&self) -> Result<TopicList, TopicRefusal> {
         self.0.admin.topic_list(TopicPage::default()).await
     }
 
-    /// A part of the topics, as soon as all of them are of another version than this one; after five seconds at most.
+    /// Long poll: returns a page of topics once the version of the whole list differs from `version`, or after five
+    /// seconds at most.
     ///
     /// # Errors
     ///
-    /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, and what it knows may be old.
+    /// [`TopicRefusal::Unavailable`]: this node does not reach a majority, so its data may be stale.
     pub async fn topics_after(&self, version: &str, page: TopicPage) -> Result<TopicList, TopicRefusal> {
         self.0.admin.topic_list_after(version, page).await
     }
 
-    /// Removes a topic of this owner, and all of its messages; or, where `delete` is false, gives it up.
+    /// Removes a topic of `owner_uid` with all its messages or, if `delete` is false, only releases ownership.
     ///
-    /// Where `queues` are named, any other queue of it goes only if it is empty, as by a declaration without it.
+    /// If `queues` is given, any other queue of the topic is deleted only if it is empty, as when a declaration omits
+    /// it.
     ///
     /// # Errors
     ///
@@ -398,7 +404,7 @@ impl Node {
         self.0.admin.remove_topic_of(virtual_host, name, owner_uid, delete, only_if_empty, queues).await
     }
 
-    /// Declares a user, and gives it as it is then. For `seen`, see [`Node::catalogue_entry`].
+    /// Declares a user, and returns its resulting state. For `seen`, see [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
@@ -416,12 +422,12 @@ impl Node {
         self.users_after(None, None).await.map(|(views, _)| views)
     }
 
-    /// The users after the one of this name, in the order of their names, and whether there are more. With a limit they are at
-    /// most so many, and fewer where their permissions are long.
+    /// Returns the users whose names sort after `after`, in order, and whether there are more. With a `limit`, returns
+    /// at most that many, and fewer if their permissions are long.
     ///
     /// # Errors
     ///
-    /// [`UserRefusal::Unavailable`]: this node does not reach a majority, and what it knows may be old.
+    /// [`UserRefusal::Unavailable`]: this node does not reach a majority, so its data may be stale.
     pub async fn users_after(
         &self,
         after: Option<&str>,
@@ -430,8 +436,8 @@ impl Node {
         self.0.admin.user_views(after, limit).await
     }
 
-    /// Removes a user of this owner, and lets its clients go; or, where `delete` is false, gives it up. No error where the
-    /// user is not there, or is another's.
+    /// Removes a user of `owner_uid` and disconnects its clients or, if `delete` is false, only releases ownership.
+    /// Succeeds if the user does not exist or has another owner.
     ///
     /// # Errors
     ///
@@ -440,12 +446,14 @@ impl Node {
         self.0.admin.remove_user_of(name, owner_uid, delete).await
     }
 
-    /// Makes the user that may do everything, or gives it a new password. There is one: the one before it goes. Gives
-    /// the stamp that the view of the cluster has for as long as that stays so. For `seen`, see [`Node::catalogue_entry`].
+    /// Creates the superuser, or changes its password. There is only one, so the previous one is removed. Returns the
+    /// stamp that the cluster view shows for as long as this user is unchanged. For `seen`, see
+    /// [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
-    /// [`UserRefusal::Owned`] where a declared user has that name: the one before it stays then. [`UserRefusal::Unavailable`].
+    /// [`UserRefusal::Owned`] if a declared user has that name; the previous superuser then stays.
+    /// [`UserRefusal::Unavailable`].
     pub async fn put_user(
         &self,
         name: String,
@@ -456,8 +464,9 @@ impl Node {
         self.0.admin.put_user(name, password, loopback_only, seen).await
     }
 
-    /// Makes a backup of the whole cluster, and gives how far it is; the same one where it is asked for again. One that broke
-    /// off is begun anew; of one that did not get on for long that is said first, once. What it is made for is noted with it.
+    /// Backs up the whole cluster, and returns the progress. A repeated call refers to the same backup. An interrupted
+    /// backup is restarted; one that stalled for long is first reported as such, once. `made_for` is stored with the
+    /// backup.
     ///
     /// # Errors
     ///
@@ -466,14 +475,14 @@ impl Node {
         self.0.backups.back_up(name, made_for).await
     }
 
-    /// How far the cluster is with what it begins with, where that is what another one had.
+    /// Returns the progress of the restore, if this cluster starts from another cluster's data.
     #[must_use]
     pub fn restoration(&self) -> Option<RestorationView> {
         self.0.catalogue.read(RestorationView::of).ok().flatten()
     }
 
-    /// Removes a backup, and what no other needs; success where it is not there. Where it is said what it was made for, one
-    /// that was made for something else stays.
+    /// Removes a backup, and the data that no other backup needs. Succeeds if it does not exist. If `made_for` is
+    /// given, a backup that was made for something else is kept.
     ///
     /// # Errors
     ///
@@ -482,14 +491,14 @@ impl Node {
         self.0.backups.remove_backup(name, made_for).await
     }
 
-    /// How it is with what this node archives; none where it archives nothing.
+    /// Returns this node's archiving statistics, or `None` if it does not archive.
     #[must_use]
     pub fn archive_figures(&self) -> Option<ArchiveFigures> {
         self.0.backups.archiver.as_ref().map(|archiver| archiver.figures())
     }
 
-    /// Raises [`Archiving::most_held_bytes`](crate::Archiving::most_held_bytes) to so many, as where the disk has grown. It is
-    /// never lowered: one odd answer of a disk would give the archive a gap.
+    /// Raises [`Archiving::most_held_bytes`](crate::Archiving::most_held_bytes) to `bytes`, for example after the disk
+    /// has grown. It is never lowered: one bogus reading from a disk would cause a gap in the archive.
     pub fn allow_held_bytes(&self, bytes: u64) {
         if let Some(archiver) = &self.0.backups.archiver {
             archiver.allow_held(bytes);

@@ -1,4 +1,4 @@
-//! Handing over, and stopping.
+//! Leadership transfer and shutdown.
 
 use std::{
     collections::BTreeSet,
@@ -12,27 +12,28 @@ use tokio::time::{interval, timeout};
 use super::Node;
 use crate::local::Willingness;
 
-/// How long handing over may take.
+/// The timeout for one hand-over.
 const HAND_OVER: Duration = Duration::from_secs(20);
-/// How long all hand-overs of one stop may take: that before the signal, and those before and after clients are let go. What
-/// follows must fit into the rest of the minute that a pod has.
+/// The total time for all hand-overs of one shutdown: the one before the signal, and those before and after clients are
+/// disconnected. The remaining steps must fit into the rest of the pod's one-minute grace period.
 const ALL_HAND_OVERS: Duration = Duration::from_secs(30);
-/// What each of them has all the same, for what has come to this node since the one before.
+/// The minimum time for each hand-over, to transfer leadership that this node has gained since the previous one.
 const LEAST_HAND_OVER: Duration = Duration::from_secs(2);
-/// How long it is waited for after that until what clients have settled or published has taken effect, and the
-/// exclusive queues of those that have left are deleted.
+/// How long the node then waits for clients' settlements and publishes to be applied, and for the exclusive queues of
+/// disconnected clients to be deleted.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);
 /// How long stopping may take beyond that.
 const STOP: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Gives all that this node leads to others, and takes nothing for two minutes; from then on only what a leader cannot keep.
-    /// What no other can lead now stays here. Returns when done, or after 20 seconds; gives whether it was done.
+    /// Transfers all of this node's leadership to other nodes. The node accepts none for two minutes, and after that
+    /// only what another leader cannot keep. Groups that no other node can lead now stay here. Returns whether it
+    /// finished within 20 seconds.
     pub async fn hand_over(&self) -> bool {
         self.hand_over_within(HAND_OVER).await
     }
 
-    /// The same as a step of a stop, all of whose hand-overs have one deadline.
+    /// Like `hand_over`, but as a step of a shutdown, whose hand-overs share one deadline.
     pub async fn hand_over_to_stop(&self) {
         self.hand_over_within(time_to_hand_over(&self.parts().local.willingness)).await;
     }
@@ -47,25 +48,26 @@ impl Node {
         is_done
     }
 
-    /// Has its data stay locked until the process has ended, for one that does not start it again. A stop does not wait for ever
-    /// for a snapshot that is being written, and an end by a failure not at all: the next process must not open the data meanwhile.
+    /// Keeps the data locked until the process exits, for a process that will not restart the node. A stop waits only a
+    /// limited time for a snapshot that is being written, and an exit on failure does not wait at all. The next process
+    /// must not open the data meanwhile.
     pub fn keep_data_locked(&self) {
         self.parts().local.store.keep_locked();
     }
 
-    /// Lets nothing more be delivered to clients of this node, so that they can settle what they hold.
+    /// Stops deliveries to this node's clients, so that they can settle what they hold.
     pub fn stop_deliveries(&self) {
         self.parts().shards.stop_deliveries();
     }
 
-    /// Hands over, lets its clients go, and stops. Its data is on disk when this returns.
+    /// Transfers leadership, disconnects clients, and stops. The node's data is on disk when this returns.
     pub async fn stop(&self) {
         let parts = self.parts();
         self.hand_over_to_stop().await;
-        // Nobody answers an acknowledgement, so its client has not waited for it: the message would come again.
+        // Acknowledgements get no reply, so clients have not waited for them. Losing one would redeliver its message.
         let took_effect = timeout(LAST_REQUESTS, parts.transactions.until_all_took_effect());
-        // Such a queue would go only as its client declares it again, and take the auto-delete exchange along that this has
-        // declared just before.
+        // Otherwise a leftover exclusive queue is deleted only when its client redeclares it, which would also delete
+        // the auto-delete exchange that the client declared just before.
         let deleted = timeout(LAST_REQUESTS, parts.sessions.delete_left(parts.sessions.left_queues(&BTreeSet::new())));
         let (took_effect, deleted) = tokio::join!(took_effect, deleted);
         if deleted.is_err() {
@@ -99,8 +101,8 @@ fn time_to_hand_over(willingness: &Willingness) -> Duration {
     ALL_HAND_OVERS.saturating_sub(willingness.stops_since().elapsed()).clamp(LEAST_HAND_OVER, HAND_OVER)
 }
 
-/// Whether `give_away` has nothing left within this time. Leaders give way at once where they can; where they cannot, they
-/// are asked again.
+/// Returns whether `give_away` has nothing left to transfer within `time`. Leaders step down at once if they can, and
+/// are otherwise asked again.
 async fn is_given_away<F: Future<Output = bool>>(time: Duration, give_away: impl Fn() -> F) -> bool {
     let mut tries = interval(Duration::from_millis(200));
     let given_away = async {

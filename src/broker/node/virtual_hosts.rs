@@ -1,4 +1,4 @@
-//! What a node is asked about virtual hosts, policies, and the attributes of a queue.
+//! The node's API for virtual hosts, policies and queue attributes.
 
 use ferrymq_catalogue::{Command, HostSettings, Managed, Policy, PolicyKind};
 
@@ -15,7 +15,7 @@ impl Node {
         Ok(self.0.admin.virtual_hosts().await?)
     }
 
-    /// Replaces all that the cluster's spec has put, or nothing. For `seen`, see [`Node::catalogue_entry`].
+    /// Atomically replaces everything that the cluster's spec has set. For `seen`, see [`Node::catalogue_entry`].
     ///
     /// # Errors
     ///
@@ -33,7 +33,7 @@ impl Node {
         self.0.admin.change_hosts(Command::PutVirtualHost { name, settings }, None).await
     }
 
-    /// Deletes a virtual host with all its messages; succeeds where it does not exist.
+    /// Deletes a virtual host with all its messages. Succeeds if it does not exist.
     ///
     /// # Errors
     ///
@@ -51,7 +51,7 @@ impl Node {
         self.0.admin.change_hosts(Command::PutPolicy(Box::new(policy)), None).await
     }
 
-    /// Deletes a policy; succeeds where it does not exist.
+    /// Deletes a policy. Succeeds if it does not exist.
     ///
     /// # Errors
     ///

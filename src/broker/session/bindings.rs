@@ -6,7 +6,8 @@ use ferrymq_core::{ExchangeName, Kind, QueueName, Refusal, RoutingKey};
 use super::{Session, exchanges::not_on_default_exchange};
 
 impl Session {
-    /// Makes a binding. It declares an auto-delete exchange again that went since this session declared it: see `exchanges.rs`.
+    /// Creates a binding. Redeclares an auto-delete exchange that was deleted since this session declared it: see
+    /// `exchanges.rs`.
     pub(super) async fn add_binding(&self, binding: ExtendedBinding) -> Result<(), Refusal> {
         self.may_bind(&binding).await?;
         let mut outcome = self.change_binding(&binding, true).await;
@@ -50,7 +51,7 @@ impl Session {
             }
         };
         self.access.to_exchange(&self.node, Permission::Read, &source)?;
-        // Bindings go by names, and no shard is asked that would say that the queue known here is gone.
+        // Bindings refer to names, and involve no shard that could report that the queue known here is gone.
         self.node.catalogue.catch_up().await?;
         self.access.to_topic(&self.node, Permission::Read, &source, &RoutingKey::new(binding.key.as_str())?)?;
         if let Some(queue) = queue {

@@ -7,8 +7,8 @@ use super::Session;
 use crate::refusal::refusal_of;
 
 impl Session {
-    /// Sets memory aside for what is declared until the catalogue has it. That cannot refuse it by itself: it does the same on
-    /// all nodes, whatever memory each has.
+    /// Reserves memory for a declaration until the catalogue has applied it. The catalogue cannot refuse it for lack of
+    /// memory: it must act the same on all nodes, whatever memory each has.
     async fn room_for(&self, declared: Declared<'_>) -> Result<Share, Refusal> {
         let (memory, advice) = match declared {
             Declared::Binding(_) | Declared::ExtendedBinding(_) => {
@@ -28,13 +28,13 @@ impl Session {
         if let Some(share) = room()? {
             return Ok(share);
         }
-        // It may have been made at another node just now, or others removed.
+        // Another node may have just created the object, or removed others.
         self.node.catalogue.catch_up().await?;
         let reason = format!("no memory for more {advice}, or give the brokers more memory");
         room()?.ok_or(Refusal::Precondition { reason })
     }
 
-    /// Changes the catalogue for the client; what that denies is refused.
+    /// Proposes a catalogue change for the client, and turns a denial into a refusal.
     pub(super) async fn change(&self, mut command: Command) -> Result<Answer, Refusal> {
         let catalogue = &self.node.catalogue;
         let mut spared = if self.node.shards.spares_disks() { self.spare_disks(&command).await? } else { None };
@@ -49,7 +49,8 @@ impl Session {
         let answer = match spared {
             Some(answer) => answer,
             None => {
-                // Only now: what is paced would keep the memory from others, who would be refused.
+                // Reserve only now: a throttled command would hold the memory while it waits, and others would be
+                // refused.
                 let _room = match Declared::added_by(&command) {
                     Some(declared) => Some(self.room_for(declared).await?),
                     None => None,
@@ -68,12 +69,13 @@ impl Session {
         let unchanged = || self.node.catalogue.read(|catalogue| catalogue.answer_if_unchanged(command));
         self.node.catalogue.catch_up().await?;
         let answer = unchanged()?;
-        // No more can be removed than there is, and than is added.
+        // Removals need no throttling: they are bounded by what exists and what is added.
         if answer.is_some() || Declared::added_by(command).is_none() {
             return Ok(answer);
         }
         self.node.until_next_addition(&self.pace).await;
-        // That may have taken long: another client may have made the same, or have a queue of this name for itself by now.
+        // The wait may have been long: another client may have created the same object, or an exclusive queue of this
+        // name.
         self.node.catalogue.catch_up().await?;
         if let Command::Bind { binding, .. } = command {
             self.known_queue(&QueueName::new(binding.queue.clone())?)?;

@@ -21,7 +21,7 @@ const ATTEMPTS: usize = 16;
 type Publishes = [(Message, Option<u32>)];
 
 impl Session {
-    /// Takes the deliveries at once, so that they are requeued also where the future is never polled.
+    /// Takes the deliveries at once, so that they are requeued even if the future is never polled.
     pub(super) fn commit_transaction(
         &self,
         Transaction { publishes, settlements }: Transaction,
@@ -81,8 +81,8 @@ impl Session {
         Err(self.refusal_of_commit(Failure::Aborted))
     }
 
-    /// Routes the messages. A plan with long lists of queues comes with a place, which must be held as long as the plan: it can
-    /// take a thousand times the memory that was counted for its messages.
+    /// Routes the messages. A plan with long lists of queues comes with a permit, which must be held as long as the
+    /// plan: the plan can take a thousand times the memory that was counted for its messages.
     async fn plan(
         &self,
         publishes: &Publishes,

@@ -27,7 +27,7 @@ impl Session {
             let reason = format!("consumer prefetch count is not set for {}", named());
             return Err(Refusal::Precondition { reason });
         };
-        // What this session has just put into it counts.
+        // The position must account for what this session has just published.
         self.read_your_writes(place).await?;
         let from = self.node.find_in_log(place, wanted.position.unwrap_or(LogPosition::Next)).await?;
         let consumer = ConsumerId(self.node.shards.consumers().next_number());
@@ -55,9 +55,9 @@ impl Session {
             );
             return Err(Refusal::Precondition { reason });
         }
-        // Only a leader can tell that a consumer is alone, or note that a queue is to go with its last one.
+        // Only a leader can tell that a consumer is the only one, or mark a queue for deletion after its last consumer.
         let needs_leader = subscription.exclusive || record.auto_delete;
-        // What this session gave back comes first, and not behind what others have published since.
+        // Messages that this session requeued must come before those that others have published since.
         let seen = self.node.unless_leaderless(&place, needs_leader, self.read_your_writes(&place).boxed()).await?;
         let attachment = self.node.shards.consumers().add(NewConsumer {
             session: self.number,
@@ -75,7 +75,7 @@ impl Session {
             self.node.unless_leaderless(&place, needs_leader, self.node.shards.consume(&place, attachment).boxed());
         let answer = if seen.is_some() { attaching.await } else { Ok(None) };
         let attached = match answer {
-            // Once it has had a consumer, it goes with its last one.
+            // Once the queue has had a consumer, it is deleted when the last one leaves.
             Ok(Some(true)) if record.auto_delete => self.node.shards.note_consumer(&place).await,
             Ok(Some(true)) => Ok(()),
             Ok(None) => {
@@ -96,16 +96,17 @@ impl Session {
         Ok(ConsumerId(consumer))
     }
 
-    /// Waits until it was decided whether a queue went with its last consumer: a client that declares it next gets another one
-    /// then. Without a leader, it goes later.
+    /// Waits for the decision whether a queue is auto-deleted, so that a client that declares it next gets a new queue
+    /// if so. Without a leader, the queue is deleted later.
     pub(super) async fn until_decided(&self, queue: QueueId) {
         let found = self.node.catalogue.read(|catalogue| {
             let (_, _, record) = catalogue.queue_by_id(queue)?;
             record.auto_delete.then_some((record.shard, record.exclusive.is_some()))
         });
         if let Ok(Some((shard, is_exclusive))) = found {
-            // The leader does not answer before. Of an exclusive one it tells no client until it has gone, which takes seconds
-            // where it has not seen the consumer leave: only who declares it again is to wait for that.
+            // The leader answers only after the decision. For an exclusive queue it answers no client until the queue
+            // is gone, which takes seconds if it has not seen the consumer leave. Only a redeclaration should wait for
+            // that.
             let _ = self.node.shards.count(shard, vec![queue.get()], !is_exclusive).await;
         }
     }

@@ -11,16 +11,16 @@ use tokio::time::{Instant, sleep};
 use super::Session;
 use crate::{clients::Way, metadata::QueueLocation, refusal::unavailable, timeouts::PATIENCE};
 
-/// While it is not known whether the owner of an exclusive queue has left, that is asked this often.
+/// The retry interval while it is unknown whether the owner of an exclusive queue has left.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 impl Session {
-    /// Declares a queue, by whatever name; where it has none, it gets one.
+    /// Declares a queue, and generates a name if it has none.
     pub(super) async fn declare(&self, mut queue: QueueDeclaration) -> Result<QueueState, Refusal> {
         if queue.log.is_some() || queue.attributes.queue_type == Some(QueueType::Quorum) {
             self.must_be_permanent(&queue)?;
         }
-        // As in RabbitMQ: it ends with its connection, so it may be declared again as durable or not.
+        // As in RabbitMQ: an exclusive queue ends with its connection, so it may be redeclared as durable or not.
         queue.durable &= !queue.exclusive;
         if queue.name.is_empty() {
             queue.name = QueueName::new(format!("amq.gen-{}", uuid::Uuid::new_v4().simple()))?;
@@ -33,22 +33,23 @@ impl Session {
         let until = Instant::now() + PATIENCE;
         loop {
             match self.declared_queue(&name, &queue).await {
-                // One that is in the way may be gone already, or its owner: then it is made anew.
+                // The conflicting queue or its owner may be gone already. The queue is then created again.
                 Err(refusal @ (Refusal::NotFound { kind: Kind::Queue, .. } | Refusal::Locked { .. })) => {
                     let way = self.node.make_way(self.host.as_str(), name.as_str()).await?;
-                    // Where the one that was gone has been made anew by another client, it is that one which is declared.
+                    // If another client has recreated the deleted queue, the declaration applies to the new one.
                     let stays_locked = way == Way::Taken && matches!(refusal, Refusal::Locked { .. });
                     if stays_locked || Instant::now() >= until {
                         return Err(refusal);
                     }
-                    // It may be this client's own, from a broker that crashed: libraries that recover declare only once.
+                    // The queue may be this client's own, from a broker that crashed. Client libraries declare only
+                    // once when they recover.
                     if way == Way::InDoubt {
                         sleep(ASK_AGAIN).await;
                     }
                 }
-                // This node had not heard of the partition when it looked, and has now.
+                // This node did not know the partition at the first check, but does now.
                 Err(Refusal::Inequivalent { .. }) if Instant::now() < until && self.is_partition(&queue)? => {}
-                // One that went with its last consumer is in the catalogue a little longer: its shard knows.
+                // An auto-deleted queue stays in the catalogue a little longer. Its shard knows that it is gone.
                 Err(refusal @ Refusal::Inequivalent { .. }) => {
                     let stays = self.known_queue(&name).is_ok_and(|(record, _)| !record.auto_delete);
                     if stays
@@ -73,7 +74,7 @@ impl Session {
         let Answer::Queue { id, shard, made } = self.change(command).await? else { return Err(no_sense()) };
         let (virtual_host, id) = (self.host.to_string(), QueueId::new(id).ok_or_else(no_sense)?);
         let place = QueueLocation { virtual_host, name: name.to_string(), shard, id };
-        // Also where it was there: a command whose answer was lost is sent again, and finds what it has made.
+        // Even if the queue existed: a command whose answer was lost is resent, and finds the queue that it created.
         if queue.exclusive {
             self.node.own(self.number, id, queue);
         }
@@ -84,7 +85,7 @@ impl Session {
         Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 })
     }
 
-    /// The queue that is there, where it is as declared; else one that is made.
+    /// Returns the existing queue if it matches the declaration, and otherwise tries to create it.
     async fn declared_queue(&self, name: &QueueName, queue: &QueueDeclaration) -> Result<QueueState, Refusal> {
         let current = match self.known_queue(name) {
             Ok(found) => Some(found),
@@ -100,11 +101,11 @@ impl Session {
             if ferrymq_replication::simulation::Flaw::ConfirmIntoDeleted.is_set() {
                 return Ok(QueueState { name: name.clone(), messages: 0, consumers: 0 });
             }
-            // Its shard knows whether it is there still, whatever this node has heard.
+            // The shard knows whether the queue still exists, even if this node's catalogue is stale.
             return self.declared_again(queue, place).await;
         }
         if current.is_none() && name.as_str().starts_with("amq.") {
-            // Also one that this node has not heard of may be declared again.
+            // The queue may exist without this node knowing yet, and may then be redeclared.
             self.node.catalogue.catch_up().await?;
             if matches!(self.known_queue(name), Err(Refusal::NotFound { .. })) {
                 let reason = format!("queue name '{name}' contains reserved prefix 'amq.*'");
@@ -114,24 +115,26 @@ impl Session {
         self.make_queue(name, queue).await
     }
 
-    /// Whether a log is declared that is there as a partition, with its topic's retention. That is not compared: the topic may
-    /// have changed it, and libraries that recover declare what they did at first.
+    /// Whether `queue` declares a log that exists as a partition with its topic's retention. The retention is not
+    /// compared: the topic may have changed it, and client libraries repeat their original declaration when they
+    /// recover.
     fn is_partition(&self, queue: &QueueDeclaration) -> Result<bool, Refusal> {
         let (host, name) = (self.host.as_str(), queue.name.as_str());
         self.node.catalogue.read(|catalogue| queue.log.is_some() && catalogue.keeps_as_its_topic(host, name))
     }
 
-    /// The queue that is there, for who declares it: what is published to it next does not go with a consumer that is lost.
+    /// Handles the redeclaration of an existing queue. Messages published next are not auto-deleted because of a lost
+    /// consumer.
     async fn declared_again(&self, queue: &QueueDeclaration, place: &QueueLocation) -> Result<QueueState, Refusal> {
-        // Whoever made it may not have got as far. The count below waits for this.
+        // The queue's creator may not have configured it yet. The count below waits for this.
         self.node.shards.configure_first(place.id, place.shard);
-        // The consumers of an exclusive one are those of this session.
+        // All consumers of an exclusive queue belong to this session.
         if queue.auto_delete && !queue.exclusive {
             self.node.shards.renew(place).await?;
         }
-        // Whether one stays that goes with its last consumer, only its leader knows.
+        // Only the leader knows whether an auto-delete queue stays.
         let counted = self.node.unless_leaderless(place, queue.auto_delete, self.state(&queue.name, place).boxed());
-        // The answer has no way to say "not known", and at 0 programs take a queue for drained or abandoned, and delete it.
+        // The answer cannot say "unknown", and at 0 programs consider a queue drained or abandoned, and delete it.
         Ok(counted.await?.unwrap_or_else(|| QueueState { name: queue.name.clone(), messages: 1, consumers: 1 }))
     }
 

@@ -1,9 +1,10 @@
 //! Declares exchanges.
 //!
-//! A client that recovers declares its exchanges, then its queues, and binds them. An auto-delete exchange may be there only by
-//! the exclusive or auto-delete queue of its old connection, which is deleted some time in between and takes the exchange along.
-//! Whether a session or a consumer at a broker that does not answer is gone is not known for seconds, and no declaration of an
-//! exchange waits for that: the session remembers what it declared, and its first binding makes the exchange anew where it has gone.
+//! A recovering client declares its exchanges, then its queues, and binds them. An auto-delete exchange may be kept
+//! alive only by an exclusive or auto-delete queue of the old connection, which is deleted some time in between and
+//! takes the exchange along. It takes seconds to learn whether a session or consumer at an unresponsive broker is gone,
+//! and exchange declarations do not wait for that. Instead the session remembers what it declared, and its first
+//! binding recreates the exchange if it is gone.
 
 use std::{
     collections::VecDeque,
@@ -18,10 +19,11 @@ use super::Session;
 
 /// Exchanges that a session remembers; beyond that, it forgets the oldest.
 const REMEMBERED: usize = 64;
-/// So many bindings of an exchange stand for all: the catalogue is locked while they are looked at.
+/// Only this many bindings of an exchange are examined, as the catalogue is locked meanwhile.
 const LOOKED_AT: usize = 32;
 
-/// Exchanges that a session has declared and not bound to yet, and that may go with queues that nobody asks to delete.
+/// Exchanges that a session has declared and not bound to yet, and that may vanish when queues are deleted
+/// automatically.
 #[derive(Default)]
 pub(super) struct Promised(Mutex<VecDeque<ExchangeDeclaration>>);
 
@@ -63,7 +65,7 @@ impl Session {
         Ok(())
     }
 
-    /// Makes an exchange, unless it is there as wanted.
+    /// Creates an exchange, unless an equivalent one exists.
     pub(super) async fn have_exchange(&self, wanted: &ExchangeDeclaration) -> Result<(), Refusal> {
         let name = &wanted.name;
         self.access.to_exchange(&self.node, Permission::Configure, name)?;

@@ -1,17 +1,18 @@
-//! The lists of queues that a session's publishes keep while they wait for room: each of two thousand channels may have one,
-//! of thousands of queues. Few long ones are kept at a time; other publishes wait without theirs, and are routed anew.
+//! Bounds the lists of target queues that a session's publishes keep under backpressure: each of two thousand channels
+//! may have a list of thousands of queues. Only a few long lists are kept at a time. Other publishes drop theirs, wait,
+//! and are rerouted.
 
 use ferrymq_core::Refusal;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::refusal::unavailable;
 
-/// Queues of a list that any publish may keep.
+/// Any publish may keep a list of up to this many queues.
 const SHORT: usize = 32;
-/// Longer ones that are kept at a time.
+/// The maximum number of longer lists at a time.
 const LONG_ONES: usize = 4;
 
-/// The places for long lists.
+/// The permits for long lists.
 pub(super) struct Lists(Semaphore);
 
 impl Lists {
@@ -19,7 +20,8 @@ impl Lists {
         Self(Semaphore::new(LONG_ONES))
     }
 
-    /// A list, with its place where it needs one. What makes it is told whether that was waited for.
+    /// Returns the list that `route` builds, with a permit if it needs one. `route` is told whether this had to wait
+    /// for the permit.
     pub(super) async fn keep<L, F>(
         &self,
         route: impl Fn(bool) -> F,
@@ -43,7 +45,8 @@ impl Lists {
         }
     }
 
-    /// Returns one of the lists of a transaction. They share one place: transactions that took several would wait for each other.
+    /// Returns one of the lists of a transaction. They share one permit: transactions that took several would wait for
+    /// each other.
     pub(super) async fn keep_together<'a, L, F>(
         &'a self,
         place: &mut Option<SemaphorePermit<'a>>,

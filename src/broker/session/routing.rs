@@ -38,7 +38,7 @@ impl Session {
         Ok(self.route(message, partition, gone).await?.0)
     }
 
-    /// Catches up, where this node has not since it heard of the client: many messages that nobody wants come together.
+    /// Catches up, unless this node has done so since the client's last input: unroutable messages come in bursts.
     async fn learn(&self) -> Result<(), Refusal> {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::UnroutableByOwnCopy.is_set() {

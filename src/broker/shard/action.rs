@@ -17,7 +17,7 @@ use crate::{
 pub(crate) enum Action {
     /// Send messages to a consumer.
     Deliver { shard: u32, term: u64, to: ConsumerKey, queue: QueueId, messages: Handed },
-    /// Cancel a consumer, as its queue is gone or belongs to another one.
+    /// Cancel a consumer, as its queue is gone or has another, exclusive consumer.
     Cancel { to: ConsumerKey },
     /// Look for outbound messages that are to be routed or sent.
     Forward { shard: u32 },
@@ -29,7 +29,8 @@ pub(crate) enum Action {
     Enforce { shard: u32, term: u64, queue: QueueId, found: Enforcement },
     /// Read entries of the log, and pass them to [`ShardState::read`].
     ReadEntries { shard: u32, term: u64, entries: Vec<u64> },
-    /// Delete a queue that has expired, or goes with its last consumer. Nobody begins to consume it in this term until that is decided.
+    /// Delete a queue that has expired, or an auto-delete queue without consumers. No consumer can attach in this term
+    /// until that is decided.
     DeleteUnused { shard: u32, term: u64, queue: QueueId },
 }
 

@@ -1,5 +1,5 @@
-//! How a shard learns that an auto-delete queue has had a consumer, and how the queue stays that is declared again after its last
-//! one was lost with its broker: docs/decisions/0030-a-queue-that-is-declared-again.md.
+//! How a shard learns that an auto-delete queue has had a consumer, and how the queue survives if it is redeclared
+//! after its last consumer was lost with its broker: docs/decisions/0030-a-queue-that-is-declared-again.md.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use super::{Renewal, Replica, Replicas};
 use crate::{gateway::done, link::QueueCounts, metadata::LEVEL_OF_RENEWAL, timeouts::PATIENCE};
 
 impl Replicas {
-    /// Notes that an auto-delete queue has a consumer. Returns `None` where whoever leads is to be asked again.
+    /// Records that an auto-delete queue has a consumer. Returns `None` if the caller must retry at the current leader.
     pub(crate) async fn note_consumer_here(&self, shard: u32, queue: u64) -> Option<()> {
         let (replica, queue) = (self.get(shard)?, QueueId::new(queue)?);
-        // Consumers that come again and again would use up the last room of a disk with what is noted already.
+        // Consumers that keep resubscribing would use up the last disk space with redundant entries.
         let is_noted = || replica.group.machine().is_noted(queue, |node| self.peers.is_within_reach(node));
         if self.shards.spares_disks() && is_noted() {
             replica.catch_up().await?;
@@ -23,13 +23,15 @@ impl Replicas {
             }
         }
         let term = replica.prove_majority().await?;
-        // It may have been lost meanwhile, and the queue declared again: the note would come behind that.
+        // The consumer may have been lost meanwhile, and the queue redeclared. This command would then come after the
+        // renewal.
         if !replica.group.machine().has_consumer(queue, |node| self.peers.is_within_reach(node)) {
             return None;
         }
         let noted = self.shards.put_and_wait(shard, |commands| {
             commands.create(queue);
-            // It is sent again until it is answered, also to a later leader, and long after the consumer was refused.
+            // The command is resent until it is answered, even to a later leader and long after the consumer was
+            // refused.
             commands.passing_in(queue, term);
         });
         noted.await.ok()?;
@@ -37,12 +39,12 @@ impl Replicas {
         is_passing.then_some(())
     }
 
-    /// Keeps an auto-delete queue that is declared again. Returns `None` where whoever leads is to be asked again.
+    /// Keeps a redeclared auto-delete queue. Returns `None` if the caller must retry at the current leader.
     pub(crate) async fn renew_here(&self, shard: u32, queue: u64) -> Option<()> {
-        // Without a majority nothing takes effect, and who waits for that keeps one of the requests of its link.
+        // Without a quorum nothing is applied, and a waiting call occupies one of its link's request slots.
         let replica = self.get(shard).filter(|replica| replica.takes_upkeep())?;
         let queue = QueueId::new(queue)?;
-        // What this leader has noted of a consumer must not come behind this.
+        // This leader's earlier commands that record a consumer must not be applied after the renewal.
         self.shards.until_taken_effect(shard).await.ok()?;
         let renewal = replica.group.machine().renew(queue, |node| self.peers.is_within_reach(node))?;
         let Renewal::Begun { term } = renewal else { return Some(()) };
@@ -53,10 +55,12 @@ impl Replicas {
         (!is_passing).then_some(())
     }
 
-    /// Counts queues for a node, where this one leads the shard; `None` where whoever leads is to be asked again.
+    /// Returns the counts of queues for node `from`, if this node leads the shard. `None` means retry at the current
+    /// leader.
     ///
-    /// No declaration renews an exclusive queue. So its owner is not told of one that is to go, as where its last consumer left
-    /// while the leader changed: what is published next would go with it.
+    /// A declaration never renews an exclusive queue. So its owner gets no counts for one that is about to be
+    /// auto-deleted, for example because its last consumer left during a leader change: the next publishes would be
+    /// deleted with it.
     pub(crate) fn count_here(
         &self,
         from: NodeId,
@@ -76,14 +80,14 @@ impl Replicas {
         if for_client && state.is_paused() { None } else { state.count(queues) }
     }
 
-    /// Whether a queue is exclusive to a session of this node.
+    /// Whether a queue is exclusive to a session of `node`.
     fn is_owned_at(&self, node: NodeId, queue: QueueId) -> bool {
         let owner = self.catalogue.read(|catalogue| catalogue.queue_by_id(queue)?.2.exclusive);
         matches!(owner, Ok(Some(owner)) if owner.node == node)
     }
 
-    /// Lets renewed queues go with their last consumer again, where one that seemed lost is back: that one does not subscribe
-    /// anew, and so does not say it itself.
+    /// Marks renewed queues for auto-deletion again if a consumer that seemed lost is back. That consumer does not
+    /// resubscribe, so it does not set the mark itself.
     pub(super) fn note_consumers(self: &Arc<Self>, shard: u32, replica: &Arc<Replica>) {
         if self.catalogue.level() < LEVEL_OF_RENEWAL || self.not_noted(replica).is_empty() {
             return;
@@ -91,7 +95,7 @@ impl Replicas {
         let this = self.clone();
         let replica = replica.clone();
         self.local.spawn(async move {
-            // A consumer whose subscription waits for a majority is attached, too, until it is refused.
+            // A consumer whose subscription waits for a quorum also counts as attached, until it is refused.
             let Some(term) = replica.prove_majority().await else { return };
             for queue in this.not_noted(&replica) {
                 this.shards.put(shard, None, |commands| commands.passing_in(queue, term));
@@ -99,7 +103,7 @@ impl Replicas {
         });
     }
 
-    /// Auto-delete queues that have a consumer, and are not noted to go with their last one.
+    /// Returns the auto-delete queues that have a consumer but are not marked for auto-deletion.
     fn not_noted(&self, replica: &Replica) -> Vec<QueueId> {
         let mut queues = replica.group.machine().consumed_and_staying(|node| self.peers.is_within_reach(node));
         let passing = self.catalogue.read(|catalogue| {

@@ -1,8 +1,9 @@
-//! Requests of all nodes for a shard that this one leads, put together into entries: what gathers while the last entries
-//! are on their way makes the next one. A lone request never waits.
+//! Batches the requests of all nodes into log entries, for a shard that this node leads. Requests that arrive while
+//! earlier entries are in flight form the next entry. A lone request never waits.
 //!
-//! A leader refuses entries while its lease has run out, or it hands over. They are proposed again for as long as it leads: their
-//! nodes see no change, and take silence about a large request for a slow link.
+//! A leader refuses entries while its lease has expired or it transfers leadership. The batcher proposes them again for
+//! as long as it leads, because the senders see no leader change, and attribute silence about a large request to a slow
+//! link.
 
 use std::{
     collections::HashSet,
@@ -24,32 +25,32 @@ use crate::link::Notice;
 
 /// Bytes of an entry at which the next one begins.
 const ENTRY_BYTES: usize = 2 << 20;
-/// Entries on their way at a time.
+/// The maximum number of entries in flight.
 const ENTRIES_UNDER_WAY: usize = 3;
-/// How long the request that comes before all others may take before it is written again.
+/// The timeout for the request that must precede all others, after which it is written again.
 const FIRST_WITHIN: Duration = Duration::from_secs(15);
-/// How long it is until an entry that was refused is proposed again.
+/// The delay before a refused entry is proposed again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A node, and which of its runs.
+/// A node and one of its runs.
 type NodeRun = (NodeId, u64);
-/// Who made a request, and its sequence.
+/// A request's sender and sequence number.
 type Asked = (NodeRun, u64);
 
-/// What waits to be proposed.
+/// The requests that wait to be proposed.
 #[derive(Default)]
 pub(crate) struct Batcher {
     state: Mutex<State>,
     arrived: Notify,
-    /// Held for an entry that was refused, until it is known what became of it. Others that were refused wait in turn.
+    /// Held for a refused entry until its outcome is known. Other refused entries wait in turn.
     refused: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
     waiting: Vec<Request>,
-    /// Requests that wait, or are in an entry that is on its way. Nodes send them again while there is no majority: each is
-    /// written once all the same.
+    /// Requests that wait or are in an entry in flight. Nodes resend them while there is no quorum, but each is written
+    /// only once.
     known: HashSet<Asked>,
 }
 
@@ -67,7 +68,7 @@ impl Batcher {
         }
     }
 
-    /// It is known what became of these requests, or that it is not known: they are taken again.
+    /// Forgets requests whose proposal has ended, with or without a known outcome, so that they are accepted again.
     fn ended(&self, requests: &[Asked]) {
         let mut state = self.state();
         for request in requests {
@@ -103,7 +104,7 @@ impl Batcher {
                 if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
                     tracing::error!(shard = group.id(), %error, "requests are not written");
                 }
-                // Where another node leads, its nodes send it again.
+                // If another node leads, the senders resend their requests.
                 let Ok(pending) = proposed else {
                     self.ended(&requests);
                     continue;
@@ -128,7 +129,7 @@ impl Batcher {
         }
     }
 
-    /// Waits for all entries that were refused: one that overtook them would be written in vain, and its requests sent again.
+    /// Waits for all refused entries. An entry that overtook them would be written in vain, and its requests resent.
     async fn behind_refused(&self) {
         while self.refused.try_lock().is_err() {
             drop(self.refused.lock().await);
@@ -155,8 +156,8 @@ impl Batcher {
     }
 }
 
-/// Proposes an entry until it is applied, or this replica leads no more: nodes send all again to whoever leads next. One that is
-/// in the log already does no harm, as the shard takes each request once.
+/// Proposes an entry until it is applied or this replica stops leading; nodes resend everything to the next leader. An
+/// entry that is in the log already does no harm, as the shard deduplicates requests.
 async fn propose_while_leading(group: &Weak<Group<ShardState>>, entry: Bytes) -> Result<(u64, Bytes), ProposeError> {
     loop {
         let leading = group.upgrade().filter(|group| group.leadership().borrow().leading);
@@ -168,7 +169,7 @@ async fn propose_while_leading(group: &Weak<Group<ShardState>>, entry: Bytes) ->
     }
 }
 
-/// Writes a request as an entry of its own; gives whether that was applied.
+/// Writes a request as an entry of its own. Returns whether it was applied.
 async fn commit(group: &Arc<Group<ShardState>>, request: &Request) -> bool {
     let mut entry = BytesMut::new();
     encode_request(request, &mut entry);

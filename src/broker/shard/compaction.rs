@@ -10,25 +10,26 @@ use tokio::{
 
 use super::Replicas;
 
-/// Logs are kept short this often: under load, the segments that die at a time can then be used again, and need not be
-/// made anew.
+/// The interval at which logs are shortened. Under load, the segments freed in one round can then be reused, and no new
+/// ones need to be created.
 const SHORTEN: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// Keeps the journal small until the node stops. Nothing else waits for that: it waits for the disk, which may be full.
+    /// Keeps the journal small until the node stops. Nothing else waits for this task, as it waits for the disk, which
+    /// may be full.
     pub(crate) async fn keep_logs_short(self: Arc<Self>) {
         let mut turns = interval(SHORTEN);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.local.is_stopping() {
             turns.tick().await;
             self.local.store.upkeep();
-            // Once for all of the turn: until its end, what was written again counts as of no use where it lay.
+            // Computed once per round: until the round ends, the old copies of rewritten entries count as garbage.
             self.turn_of_logs(self.local.store.clean_before()).await;
         }
     }
 
     async fn turn_of_logs(&self, clean_before: u64) {
-        // Cleaning can take minutes, and a start applies all that came since the last snapshots.
+        // Compaction can take minutes, and a restart replays everything since the last snapshots.
         beside(self.shorten_and_clean(clean_before), || self.shorten_logs(clean_before)).await;
     }
 
@@ -60,8 +61,8 @@ impl Replicas {
     }
 }
 
-/// Does the `work`, and the other thing after each [`SHORTEN`] for as long as that lasts. Neither is cut off: a purge that was noted,
-/// and not asked for, is not asked for again.
+/// Runs `work`, and meanwhile runs `other` after each [`SHORTEN`]. Neither is cancelled: a purge that was recorded but
+/// not yet requested would not be requested again.
 pub(crate) async fn beside<F: Future<Output = ()>>(work: impl Future<Output = ()>, other: impl Fn() -> F) {
     let (lasts, mut ended) = oneshot::channel::<()>();
     let working = async move {

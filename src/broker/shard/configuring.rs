@@ -24,7 +24,7 @@ use crate::{
 /// How a queue in its shard compares with this node's catalogue.
 enum Comparison {
     Equal,
-    /// The shard is to get this.
+    /// The shard needs this configuration.
     Outdated(Box<QueueConfig>),
     /// The catalogue may be behind.
     Unknown,
@@ -113,7 +113,7 @@ impl Configuring {
         }
     }
 
-    /// Corrects what differs, and waits until that has taken effect. Returns none where the leadership is over.
+    /// Corrects what differs, and waits until that is applied. Returns `None` if the leadership is over.
     async fn round(&mut self, replicas: &Weak<Replicas>, scans: bool) -> Option<()> {
         let (replicas, shard) = (replicas.upgrade()?, self.shard);
         let replica = replicas.get(shard)?;
@@ -149,7 +149,7 @@ impl Configuring {
         }
         let taken_effect = has_put.then(|| replicas.shards.outbox(shard).behind_all()).flatten();
         drop(replicas);
-        // Nothing more gathers for a shard that commits nothing, as on a full disk.
+        // Waiting keeps commands from piling up for a shard that commits nothing, as on a full disk.
         if let Some(taken_effect) = taken_effect {
             taken_effect.await.ok()?;
         }

@@ -18,15 +18,16 @@ use crate::{
     timeouts::{ATTEMPT, TO_READ},
 };
 
-/// A node that is out of reach for so long has lost what its consumers hold.
+/// A node that is unreachable for this long loses its consumers' unsettled messages.
 const GRACE: Duration = Duration::from_secs(1);
-/// How often it is looked at who is.
+/// The interval between checks for unreachable nodes.
 const LOOK: Duration = Duration::from_millis(200);
-/// How long a get waits until the shard has noted the room that it made.
+/// How long a get waits for the shard to record the room that it has made in the queue.
 const ROOM_WITHIN: Duration = Duration::from_millis(500);
 
 impl Replicas {
-    /// Takes a message for a get, where this node leads the shard. `None` is to be asked again: what it took is kept for it.
+    /// Takes a message for a get, if this node leads the shard. `None` means retry; a message already taken is kept for
+    /// the get.
     pub(crate) async fn get_here(
         &self,
         key: ConsumerKey,
@@ -59,21 +60,21 @@ impl Replicas {
         })
     }
 
-    /// A node tells what its consumers hold.
+    /// Handles a node's resync report.
     pub(crate) fn on_claims(&self, from: NodeId, shard: u32, term: u64, claims: Claims) {
         let Some(replica) = self.get(shard) else { return };
         let lost = replica.group.machine().claim(from, term, claims);
         self.take_back(shard, lost);
     }
 
-    /// A get was given up: what it took goes back.
+    /// Requeues the message that an abandoned get took.
     pub(crate) fn on_given_up(&self, shard: u32, queue: u64, get: ConsumerKey) {
         let Some(replica) = self.get(shard) else { return };
         let lost = replica.group.machine().given_up(get, queue);
         self.take_back(shard, lost.into_iter().collect());
     }
 
-    /// What nodes have lost goes back, in a shard that this one leads.
+    /// Requeues messages that nodes have lost, in a shard that this node leads.
     pub(super) fn take_back(&self, shard: u32, lost: Vec<Lost>) {
         for Lost { node, term, held } in lost {
             for (queue, held) in &held {
@@ -84,7 +85,7 @@ impl Replicas {
         }
     }
 
-    /// What was sent to a node may not have come: it is to tell anew what its consumers hold.
+    /// Asks a node to resync, as deliveries to it may have been lost.
     pub(crate) fn doubt(&self, node: NodeId) {
         self.peers.leaders.request_resync(node, |epoch| {
             for (_, replica) in self.all() {
@@ -98,16 +99,17 @@ impl Replicas {
         self.led().into_iter().for_each(|(shard, term)| self.shards.on_leader(shard, term, node));
     }
 
-    /// Whether a node may begin to consume, or get: what is sent can come there, and is not taken back with what its earlier run
-    /// held. Else it asks again. To wait here could hold up every thread.
+    /// Whether a node may attach a consumer or get: deliveries can reach it, and will not be requeued along with those
+    /// of its earlier run. If not, the node retries. Waiting here could block every thread.
     pub(crate) fn may_hand_to(&self, node: NodeId) -> bool {
         self.peers.reaches(node) && self.peers.leaders.other(node, |other| other.starts == 0)
     }
 
-    /// Releases what nodes hold that are out of reach for too long, or are none of this cluster any more, until this one
-    /// stops. Looked at again and again: such a node may still reach this one, and ask for more.
+    /// Requeues the unsettled messages of nodes that are unreachable for too long or have left the cluster. Runs until
+    /// this node stops. It checks repeatedly, as such a node may still reach this one and ask for more.
     ///
-    /// Leaders without a majority pause here as well: unlike the rest of the upkeep, this waits for no disk and no other node.
+    /// This also pauses leaders without a quorum: unlike the rest of the upkeep, it waits for no disk and no other
+    /// node.
     pub(crate) async fn release_lost_nodes(self: Arc<Self>) {
         let mut looks = interval(LOOK);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -129,13 +131,15 @@ impl Replicas {
         }
     }
 
-    /// Attaches a consumer of a node, where this one leads its shard; `None` where it does not, or may hand nothing to the
-    /// other node: it is asked again then. Also where those in its way are out of reach: until they are back, or released.
+    /// Attaches a consumer of `node`. Returns `None`, and the caller retries, if this node does not lead the shard or
+    /// may not deliver to `node`. The same applies while the conflicting consumers are unreachable, until they are back
+    /// or released.
     pub(crate) fn attach(&self, node: NodeId, shard: u32, attachment: &Attachment) -> Option<bool> {
         let replica = self.get(shard).filter(|_| self.may_hand_to(node))?;
         let queue = QueueId::new(attachment.queue)?;
         if replica.group.machine().machine().queue(queue).is_some() {
-            // One in its way may be the same client, whose broker has crashed: libraries that recover do not ask twice.
+            // A conflicting consumer may be the same client, whose broker has crashed. Client libraries do not ask
+            // twice when they recover.
             return replica
                 .group
                 .machine()
@@ -145,7 +149,7 @@ impl Replicas {
         let was_deleted = self
             .catalogue
             .read(|catalogue| catalogue.queue_by_id(queue).is_none() && queue.get() <= catalogue.records.next_queue);
-        // Else it is being made.
+        // If the queue was not deleted, it is still being created.
         if !matches!(was_deleted, Ok(true)) {
             return None;
         }
@@ -153,7 +157,7 @@ impl Replicas {
         Some(true)
     }
 
-    /// A node's consumers are gone: what they held goes back.
+    /// Drops a node's consumers, and requeues their unsettled messages.
     pub(crate) fn release(&self, node: NodeId) {
         self.peers.leaders.request_resync(node, |_| {
             for (shard, replica) in self.all() {
@@ -169,7 +173,7 @@ impl Replicas {
         self.tell_leads(node);
     }
 
-    /// A node's start was noted: what it held, it holds no more.
+    /// Requeues the unsettled messages of a node's earlier run, after its start was recorded.
     pub(crate) fn release_earlier_run(&self, node: NodeId) {
         self.release(node);
         self.peers.leaders.other(node, |other| other.starts = other.starts.saturating_sub(1));

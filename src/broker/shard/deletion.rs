@@ -1,4 +1,4 @@
-//! The leader deletes a queue. `gateway/deletion.rs` describes the whole way.
+//! The leader deletes a queue. `gateway/deletion.rs` describes the whole procedure.
 
 use std::sync::Arc;
 
@@ -18,10 +18,11 @@ use crate::{
 pub(super) const FLUSHES_AT_ONCE: usize = 128;
 
 impl Replicas {
-    /// Deletes a queue in its shard, where this node leads that.
+    /// Deletes a queue in its shard, if this node is the leader.
     pub(crate) async fn delete_here(&self, shard: u32, queue: u64, only: Only) -> Option<Deletion> {
         let (replica, queue) = (self.get(shard)?, QueueId::new(queue)?);
-        // A refusal destroys nothing, and needs no entry: clients that ask again and again would use up the last room of a disk.
+        // A refusal destroys nothing and needs no entry. Clients that keep retrying would otherwise use up the last
+        // disk space.
         if self.shards.spares_disks() && why_it_stays(&replica, queue, only).is_some() {
             replica.catch_up().await?;
             if let Some(refusal) = why_it_stays(&replica, queue, only) {
@@ -35,11 +36,11 @@ impl Replicas {
             Closing::Begun { term, messages } => (term, messages),
         };
         let (waiter, told) = done();
-        // It is sent again until it is answered, also to a later leader, and long after whoever asked was refused.
+        // The command is resent until it is answered, even to a later leader and long after the caller was refused.
         let only_if = DeleteIf { empty: only.if_empty, term: Some(term) };
         self.shards.put(shard, Some(waiter), |commands| commands.delete_if(queue, only_if));
         timeout(PATIENCE, told).await.ok()?.ok()?;
-        // Another leader is asked again: this copy may be behind by now.
+        // If the leader has changed, the caller retries there: this replica may be behind by now.
         match replica.group.machine().left_in(queue, term)? {
             None => Some(Deletion::Done { messages }),
             Some(messages) if only.if_empty => Some(Deletion::NotEmpty { messages }),
@@ -47,7 +48,8 @@ impl Replicas {
         }
     }
 
-    /// Deletes a queue that has expired, or goes with its last consumer. The leader of this term lets nobody begin to consume it.
+    /// Deletes a queue that has expired, or an auto-delete queue without consumers. The leader of `term` lets no
+    /// consumer attach to it.
     pub(super) async fn delete_deserted(&self, shard: u32, queue: QueueId, term: u64) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
@@ -81,7 +83,8 @@ impl Replicas {
         join_all(calls).await;
     }
 
-    /// Lets the catalogue forget queues that are gone in a shard: their deletion was interrupted. One round at a time.
+    /// Finishes interrupted deletions: removes queues from the catalogue that their shard has deleted. One round runs
+    /// at a time.
     pub(crate) fn forget_gone(self: &Arc<Self>, replica: &Arc<Replica>, gone: Vec<QueueId>) {
         if gone.is_empty() {
             return;
@@ -101,13 +104,14 @@ impl Replicas {
         });
     }
 
-    /// Whether a queue was deleted, as far as this node's replica of its shard knows: what it says of that is final.
+    /// Whether this node's replica of the shard knows a queue as deleted. A deletion is final.
     pub(crate) fn is_gone(&self, shard: u32, queue: QueueId) -> bool {
         self.get(shard).is_some_and(|replica| replica.group.machine().machine().is_gone(queue))
     }
 }
 
-/// Why a queue is not to be deleted, as its leader has it now. Nothing also while an earlier deletion is being decided.
+/// Returns why a queue must not be deleted, by the leader's current state. Also returns `None` while an earlier
+/// deletion is being decided.
 fn why_it_stays(replica: &Replica, queue: QueueId, only: Only) -> Option<Deletion> {
     let counts = replica.group.machine().count(&[queue.get()])?.pop()?;
     if only.if_unused && counts.consumers > 0 {

@@ -1,4 +1,4 @@
-//! What a leader doubts of a node after a connection broke: what it handed out over that may not have arrived.
+//! Deliveries that a broken connection to a node may have lost.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -6,16 +6,16 @@ use ferrymq_queue::{ConsumerKey, Dispatcher, QueueId, Unsettled};
 
 use crate::link::Claims;
 
-/// A node was asked to tell anew what its consumers hold. What it was taken to hold at that moment is in doubt, as the
-/// hand-outs note.
+/// A pending resync of a node. The dispatchers mark all messages that it was believed to hold at the request as in
+/// doubt.
 pub(super) struct Doubt {
-    /// Answers of this epoch settle it.
+    /// A report of this epoch or a later one completes the resync.
     epoch: u64,
     attached: Vec<(QueueId, ConsumerKey)>,
 }
 
 impl Doubt {
-    /// Doubts what a node holds by these hand-outs.
+    /// Marks the unsettled messages of `node` in `dispatchers` as in doubt.
     pub(super) fn new(epoch: u64, node: u64, dispatchers: &mut HashMap<QueueId, Dispatcher>) -> Self {
         let mut attached = Vec::new();
         for (queue, dispatcher) in dispatchers {
@@ -29,15 +29,15 @@ impl Doubt {
         claims.epoch >= self.epoch
     }
 
-    /// Consumers that the node does not take to be attached.
+    /// Returns the consumers that the node's report does not list as attached.
     pub(super) fn gone(self, claims: &Claims) -> Vec<(QueueId, ConsumerKey)> {
         let there: HashSet<u64> = claims.attachments.iter().map(|attachment| attachment.consumer).collect();
         self.attached.into_iter().filter(|(_, key)| !there.contains(&key.consumer)).collect()
     }
 }
 
-/// What a node does not have of what it was taken to hold, by queue: all that is in doubt still when it has told everything, but
-/// for what its gets may yet find that they took.
+/// Returns the messages that a node was believed to hold but does not, by queue: all that are still in doubt after its
+/// full report, except those that its gets in flight may yet receive.
 pub(super) fn missing(
     node: u64,
     getting: &[u64],

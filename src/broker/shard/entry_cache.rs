@@ -1,45 +1,46 @@
-//! Entries of the log in memory, of which messages are handed out now or soon.
+//! Caches the log entries whose messages are delivered now or soon.
 
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use ferrymq_queue::{Location, OpenedEntry, QueueId, ShardMachine};
 
-/// Bytes of entries that a shard keeps in memory for its consumers; one bigger entry may be, alone, while it is used.
+/// Bytes of entries that a shard caches for its consumers. A larger entry may be cached alone while it is in use.
 const BUDGET: usize = 2 << 20;
-/// Entries that it keeps, however small: each takes some 200 bytes beside its own, and one that is freed is searched among them.
+/// The maximum number of entries, however small: each has about 200 bytes of overhead, and freeing one takes a linear
+/// search.
 const MOST_ENTRIES: usize = BUDGET / 256;
-/// From so many bytes on an entry is not copied: no more than two such are kept.
+/// An entry of at least this many bytes is not copied: the cache holds at most two of them.
 const LARGE: usize = BUDGET / 2;
-/// Turns of [`EntryCache::shrink`], a second apart, for which an entry beyond the budget stays unused. Whoever is slower than that has
-/// it read again, and no more often.
+/// Calls of [`EntryCache::shrink`], a second apart, for which an unused entry beyond the budget stays cached. For a
+/// slower consumer it is read again, but at most that often.
 pub(super) const TURNS_UNUSED: u32 = 10;
 
-/// An entry that may have come over a link, in memory of its own. It counts as its size, and would keep all of the buffer that it
-/// was read into.
+/// Copies an entry that may have come over a link into its own memory. It is counted by its size, but would keep the
+/// whole read buffer alive.
 pub(super) fn detached(entry: Bytes) -> Bytes {
     if entry.len() < LARGE { Bytes::copy_from_slice(&entry) } else { entry }
 }
 
-/// Entries of the log, by index. The one that came first goes first.
+/// Log entries by index, evicted in the order of insertion.
 #[derive(Debug, Default)]
 pub(super) struct EntryCache {
     entries: HashMap<u64, Body>,
     order: VecDeque<u64>,
     bytes: usize,
-    /// Turns of [`Self::shrink`] since an entry came, or was asked for a message.
+    /// Calls of [`Self::shrink`] since an entry was inserted or a message was looked up in one.
     unused: u32,
 }
 
 #[derive(Debug)]
 struct Body {
     bytes: Bytes,
-    /// Its messages, which share these bytes, once one of them was asked for.
+    /// The entry's messages as slices of `bytes`, parsed on first use.
     opened: Option<OpenedEntry>,
 }
 
 impl EntryCache {
-    /// Takes an entry; one that is here already counts as having come now.
+    /// Inserts an entry. One that is cached already becomes the newest.
     pub(super) fn insert(&mut self, entry: u64, bytes: Bytes) {
         self.forget(&[entry]);
         let size = bytes.len();
@@ -57,8 +58,9 @@ impl EntryCache {
         self.entries.contains_key(&entry)
     }
 
-    /// A message, where its entry is in memory. Not one that was emptied: the state may have it still where the entry came from
-    /// elsewhere, and the log that settled it did not. Its consumer would hold it, and never get it to settle.
+    /// Returns a message if its entry is cached, unless the message was emptied. The state may still list such a
+    /// message if the entry came from elsewhere without the log that settled it. Its consumer would hold it, but never
+    /// receive it to settle it.
     pub(super) fn message(&mut self, machine: &ShardMachine, queue: QueueId, place: Location) -> Option<Bytes> {
         let body = self.entries.get_mut(&place.entry)?;
         self.unused = 0;
@@ -71,7 +73,8 @@ impl EntryCache {
         self.entries.get(&entry).map(|body| body.bytes.clone()).filter(|bytes| !bytes.is_empty())
     }
 
-    /// Lets go of an entry beyond the budget that was not used for a while: in a quiet shard no other one takes its place.
+    /// Evicts an entry beyond the budget that has been unused for a while: in a quiet shard no other entry displaces
+    /// it.
     pub(super) fn shrink(&mut self) {
         self.unused = self.unused.saturating_add(1);
         if self.bytes > BUDGET && self.unused > TURNS_UNUSED {
@@ -79,12 +82,12 @@ impl EntryCache {
         }
     }
 
-    /// Nothing lies in these entries any more.
+    /// Evicts `entries`, which have no live messages left.
     pub(super) fn forget(&mut self, entries: &[u64]) {
         for entry in entries {
             let Some(body) = self.entries.remove(entry) else { continue };
             self.bytes -= body.bytes.len();
-            // It is mostly the oldest.
+            // It is usually the oldest.
             if let Some(at) = self.order.iter().position(|known| known == entry) {
                 self.order.remove(at);
             }

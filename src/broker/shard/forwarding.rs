@@ -63,7 +63,7 @@ impl Job {
 }
 
 impl Replicas {
-    /// Has the leader of a shard look at its outbound messages. The shard may be locked.
+    /// Wakes a shard's leader to check its outbound messages. The shard may be locked.
     pub(super) fn wake_forwarding(&self, shard: u32) {
         if let Some(replica) = self.get(shard) {
             replica.outbound.notify_one();
@@ -171,7 +171,7 @@ impl Forwarder {
         job.kind()
     }
 
-    /// Until a restore is complete, any shard may be made of the archive again, and would lose what was forwarded to it.
+    /// Until a restore is complete, any shard may be rebuilt from the archive, and would lose what was forwarded to it.
     fn may_forward(&self) -> bool {
         let node = &self.node;
         let is_in_service = node.catalogue.read(|it| !it.is_restoring() && !it.is_lost(self.shard)).unwrap_or(false);

@@ -1,7 +1,7 @@
-//! Reads of the journal for whoever waits only so long.
+//! Journal reads for callers with a timeout.
 //!
-//! In a line that is longer than that, each read would begin just before it is given up, and all of them would be done in vain.
-//! So what is limited is when a read may begin, and one that has begun is waited for.
+//! If the queue of reads is longer than the timeout, each read would begin just before it is abandoned, and all would
+//! be wasted. So the deadline applies to the start of a read, and a read that has begun is awaited.
 
 use std::pin::pin;
 
@@ -11,8 +11,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Does this when it is its turn. `None` where it has not begun by the time that is given: it is not done later either, nor
-/// where it is given up before it begins.
+/// Runs `work` on the reader in its turn. Returns `None` if it has not begun by `begin_by`. It then never runs, nor
+/// does it if the future is dropped before it begins.
 pub(super) async fn read_in_turn<T: Send + 'static>(
     reader: &DiskReader,
     begin_by: Option<Instant>,
@@ -24,7 +24,7 @@ pub(super) async fn read_in_turn<T: Send + 'static>(
         if let Ok(done) = timeout_at(begin_by, read.as_mut()).await {
             return done.flatten();
         }
-        // From here on it does not begin.
+        // After this, the work cannot begin.
         begun.close();
         begun.try_recv().ok()?;
     }

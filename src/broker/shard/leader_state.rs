@@ -1,8 +1,8 @@
-//! What a shard's leader knows and does not replicate: who gets which message now, and the messages on their way.
+//! The unreplicated state of a shard's leader: which consumer gets which message, and the deliveries in flight.
 //!
-//! A message is handed out only when its body is in memory, and is then sent at once, with the shard still locked: what was
-//! handed out was sent, and in that order. Where it was sent later, it could go behind the message by which its node is
-//! asked what it holds, and another consumer would get it as well.
+//! A message is dispatched only when its body is in memory, and is sent at once, with the shard still locked. So
+//! everything dispatched has been sent, in that order. A delivery that was sent later could follow the resync request
+//! to its node, and another consumer would get the message too.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -24,52 +24,52 @@ use super::{
 
 /// Entries that are read ahead of a queue's consumers, at most.
 const READ_AHEAD_ENTRIES: usize = 16;
-/// Looks for deserted queues that are put off on end, at most. A hand-over takes two, but there may be no mirror to take the shard,
-/// and clients wait for as long as it is open whether a queue goes.
+/// The maximum number of consecutive checks for deserted queues that are postponed. A leadership transfer takes two,
+/// but there may be no mirror to take the shard, and clients wait while a queue's deletion is undecided.
 pub(super) const LOOKS_PUT_OFF: u32 = 6;
-/// Looks at the disks, a second apart, after which consumers that rest are tried again.
+/// The number of disk checks, a second apart, after which throttled consumers are tried again.
 pub(super) const LOOKS_OF_REST: u32 = 30;
 
-/// What a leader knows.
+/// The state that only the leader has.
 pub(super) struct LeaderState {
     pub(super) term: u64,
     pub(super) dispatchers: HashMap<QueueId, Dispatcher>,
-    /// Nodes that have not told yet what their consumers hold; nothing is handed out before they have, or are given up.
+    /// Nodes that have not resynced yet. Nothing is delivered until each has, or is given up.
     pub(super) awaited: BTreeSet<NodeId>,
-    /// Those of them that have begun to, and how many times more they are waited for.
+    /// The awaited nodes that have begun to report, with the number of waits that each has left.
     pub(super) telling: BTreeMap<NodeId, u32>,
-    /// Nodes that were out of reach or given up then, and have not told since: they may have consumers all the same. Whether that
-    /// was so when it was looked last.
+    /// Nodes that were unreachable or given up at the start of the term and have not resynced since, but may still have
+    /// consumers. The value says whether the last check found them so too.
     pub(super) unheard: BTreeMap<NodeId, bool>,
-    /// Consumers of nodes that are gone, and may only be cut off.
+    /// Consumers of nodes that count as gone, but may only be partitioned.
     pub(super) missed: Missed,
-    /// Of which queues such nodes held messages.
+    /// The queues from which such nodes held messages.
     pub(super) holders: Holders,
-    /// How many looks for deserted queues were put off for nodes that are known to run, since none of them was missed.
+    /// How many consecutive checks for deserted queues were postponed for missing nodes that are known to be running.
     looks_put_off: u32,
-    /// Nobody is awaited any more: messages are handed out.
+    /// No node is awaited any more, and delivery has begun.
     pub(super) has_begun: bool,
-    /// No majority has answered for a while, and another one may lead: nothing is handed out.
+    /// No quorum has answered for a while and another node may lead, so nothing is delivered.
     pub(super) is_paused: bool,
-    /// While a disk is short of space: how often that was seen since consumers that rest were tried last.
+    /// While a disk is short of space: the number of disk checks since throttled consumers were last tried.
     looks_short: Option<u32>,
-    /// Nodes whose consumers are attached, or hold something.
+    /// Nodes with attached consumers or unsettled messages.
     pub(super) nodes: BTreeSet<NodeId>,
     pub(super) rules: Rules,
     pub(super) bodies: EntryCache,
-    /// Nodes that were asked to tell anew what their consumers hold.
+    /// Nodes that were asked to resync.
     pub(super) doubts: BTreeMap<NodeId, Doubt>,
-    /// Queues whose next message is to be read first.
+    /// Queues whose next message must be read from the log first.
     unread: Unread,
     /// The queue for which entries are being read: one at a time, in turns.
     reading: Option<QueueId>,
-    /// Queues that are renewed, or deleted on a condition, and how many times that is being decided.
+    /// Queues with a pending renewal or conditional deletion, and how many of these are pending.
     closing: HashMap<QueueId, u32>,
-    /// Queues that are to go with their last consumer, and have had none since it was looked last.
+    /// Queues marked for auto-deletion that have had no consumer since the last check.
     pub(super) deserted: BTreeSet<QueueId>,
-    /// Queues that a consumer has left since it was looked whether it was their last.
+    /// Queues that a consumer has left, and that must still be checked for whether it was the last.
     pub(super) left: BTreeSet<QueueId>,
-    /// Queues that had room to spare when something of them was let go of, since the last [`Self::shrink`].
+    /// Queues whose dispatcher had spare capacity after releasing messages, since the last [`Self::shrink`].
     pub(super) roomy: BTreeSet<QueueId>,
 }
 
@@ -100,17 +100,17 @@ impl LeaderState {
         }
     }
 
-    /// Whether it is being decided if a queue is deleted.
+    /// Whether a decision on a queue's deletion is pending.
     pub(super) fn is_closing(&self, queue: QueueId) -> bool {
         self.closing.contains_key(&queue)
     }
 
-    /// Nobody begins to consume a queue until it was decided whether it is deleted, in this term.
+    /// Keeps consumers from attaching to a queue in this term until its deletion is decided.
     pub(super) fn close(&mut self, queue: QueueId) {
         *self.closing.entry(queue).or_default() += 1;
     }
 
-    /// A queue that is to go with its last consumer has none.
+    /// Starts to delete an unused queue.
     pub(super) fn desert(&mut self, shard: u32, queue: QueueId, act: &Act) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DeleteWithoutLooking.is_set() {
@@ -120,18 +120,18 @@ impl LeaderState {
         act(Action::DeleteUnused { shard, term: self.term, queue });
     }
 
-    /// Whether a node that has not told this leader who consumes there, or is out of reach, may yet turn out to consume a queue.
+    /// Whether a node that has not resynced with this leader, or is unreachable, may still have a consumer of a queue.
     pub(super) fn may_have_untold_consumer(&self, queue: QueueId) -> bool {
         !self.awaited.is_empty() || !self.unheard.is_empty() || self.missed.may_consume(queue)
     }
 
-    /// Whether what seems to be ready in a queue may be held at such a node, also without a consumer.
+    /// Whether such a node may hold messages that seem ready in a queue, even without a consumer.
     pub(super) fn may_have_untold_holder(&self, queue: QueueId) -> bool {
         self.may_have_untold_consumer(queue) || self.holders.may_hold(queue)
     }
 
-    /// A consumer has left a queue, which goes if that was its last. That stays open until all nodes that may have another one
-    /// have told who consumes there, or count as having nobody.
+    /// Handles a consumer leaving a queue: an auto-delete queue is deleted if that was its last. The decision waits
+    /// until all nodes that may have another consumer have resynced, or count as having none.
     pub(super) fn leave(&mut self, shard: u32, queue: QueueId, machine: &ShardMachine, act: &Act) {
         if self.may_have_untold_consumer(queue) {
             self.left.insert(queue);
@@ -140,21 +140,22 @@ impl LeaderState {
         }
     }
 
-    /// Looks which of the queues that a consumer has left go with it by now.
+    /// Rechecks the queues that a consumer has left, and deletes those that are now due for auto-deletion.
     pub(super) fn desert_left(&mut self, shard: u32, machine: &ShardMachine, act: &Act) {
         for queue in std::mem::take(&mut self.left) {
             self.leave(shard, queue, machine, act);
         }
     }
 
-    /// Whether a look for deserted queues is put off, as one of these nodes may have a consumer that this leader does not hear of.
+    /// Whether to postpone a check for deserted queues, because a node in `running` may have a consumer that this
+    /// leader does not know of.
     pub(super) fn puts_off_look(&mut self, running: &BTreeSet<NodeId>) -> bool {
         let misses_one = running.iter().any(|node| self.unheard.contains_key(node) || self.missed.has(*node));
         self.looks_put_off = if misses_one { self.looks_put_off.saturating_add(1) } else { 0 };
         misses_one && self.looks_put_off <= LOOKS_PUT_OFF
     }
 
-    /// Nodes that are missed have all of their time again: it may have been this leader that was cut off when it looked last.
+    /// Restarts the grace period of missing nodes: this leader may itself have been partitioned at the last check.
     pub(super) fn forget_looks(&mut self) {
         self.deserted.clear();
         self.rules.forget_unused();
@@ -163,30 +164,30 @@ impl LeaderState {
         self.holders.forget_looks();
     }
 
-    /// Whether it is open if a queue stays: that is being decided, or will be once all nodes have told.
+    /// Whether a queue's deletion is undecided: the decision is pending, or waits for all nodes to resync.
     pub(super) fn is_undecided(&self, queue: QueueId, machine: &ShardMachine) -> bool {
         self.is_closing(queue) || (self.left.contains(&queue) && self.is_to_go(queue, machine))
     }
 
-    /// Whether a queue is to go with its last consumer, and has none here.
+    /// Whether a queue is marked for auto-deletion and has no consumer at this leader.
     pub(super) fn is_to_go(&self, queue: QueueId, machine: &ShardMachine) -> bool {
         machine.is_passing(queue) && self.dispatchers.get(&queue).is_none_or(|dispatcher| dispatcher.consumers() == 0)
     }
 
-    /// The hand-outs of a queue, for a consumer or a get of this node.
+    /// Returns a queue's dispatcher, for a consumer or a get of `node`.
     pub(super) fn dispatcher_for(&mut self, node: NodeId, queue: QueueId) -> &mut Dispatcher {
         self.nodes.insert(node);
         self.dispatchers.entry(queue).or_default()
     }
 
-    /// Attaches a consumer, also one that is back; gives false where another one has the queue for itself. Where it is lost, its
-    /// queue has all of its time again.
+    /// Attaches a new or returning consumer. Returns false if another consumer has the queue exclusively. If the
+    /// consumer is lost later, its queue gets the full grace period again.
     pub(super) fn attach(&mut self, queue: QueueId, consumer: Consumer, under_way: InFlight) -> bool {
         self.deserted.remove(&queue);
         self.dispatcher_for(consumer.key.node, queue).attach(consumer, under_way)
     }
 
-    /// Follows what happened; gives the queues in which something may be handed out by it.
+    /// Updates the state by `effects`. Returns the queues that may now have something to deliver.
     pub(super) fn follow(&mut self, effects: &[Effect], machine: &ShardMachine, act: &Act) -> Vec<QueueId> {
         let mut touched: Vec<QueueId> = Vec::new();
         for effect in effects {
@@ -212,7 +213,7 @@ impl LeaderState {
                         dispatcher.count_return(holding, node);
                     }
                     let let_go = self.let_go(queue, |dispatcher| dispatcher.returned(holding, node)).unwrap_or(false);
-                    // Somebody else holds it by now.
+                    // Another consumer holds the message by now.
                     if !let_go {
                         continue;
                     }
@@ -252,14 +253,15 @@ impl LeaderState {
                 touched.push(queue);
             }
         }
-        // One that was never made, or was gone already, goes without an effect.
+        // Deleting a queue that was never created, or is gone already, produces no effect.
         self.closing.retain(|queue, _| !machine.is_gone(*queue));
         touched.sort_unstable();
         touched.dedup();
         touched
     }
 
-    /// Has the hand-outs of a queue, where it has any, let go of messages. Notes where that leaves room to spare.
+    /// Runs `change`, which releases messages, on the queue's dispatcher if it has one. Records if that leaves spare
+    /// capacity.
     fn let_go<T>(&mut self, queue: QueueId, change: impl FnOnce(&mut Dispatcher) -> T) -> Option<T> {
         let dispatcher = self.dispatchers.get_mut(&queue)?;
         let outcome = change(dispatcher);
@@ -269,7 +271,7 @@ impl LeaderState {
         Some(outcome)
     }
 
-    /// Lets go of the room that was noted, where it is not in use again, and of a large entry that nobody uses.
+    /// Frees the recorded spare capacity, unless it is in use again, and evicts a large unused entry.
     pub(super) fn shrink(&mut self) {
         self.bodies.shrink();
         for queue in std::mem::take(&mut self.roomy) {
@@ -279,7 +281,7 @@ impl LeaderState {
         }
     }
 
-    /// Notes whether a disk is short of space; gives the queues of which a consumer has rested until now.
+    /// Records whether a disk is short of space. Returns the queues in which a throttled consumer was woken.
     pub(super) fn pace(&mut self, is_short: bool) -> Vec<QueueId> {
         let before = self.looks_short;
         self.looks_short = is_short.then(|| before.map_or(0, |looks| (looks + 1) % LOOKS_OF_REST));
@@ -289,19 +291,20 @@ impl LeaderState {
         self.dispatchers.iter_mut().filter_map(|(id, dispatcher)| dispatcher.wake().then_some(*id)).collect()
     }
 
-    /// A node is to tell anew what its consumers hold: what was sent to it until now may not have come.
+    /// Starts a resync of `node`: the deliveries sent to it so far may have been lost.
     pub(super) fn doubt(&mut self, node: NodeId, epoch: u64) {
         self.doubts.insert(node, Doubt::new(epoch, node, &mut self.dispatchers));
     }
 
-    /// Whether all consumers of a queue are of nodes that are to tell anew, or are away: that they have left may not have
-    /// come here.
+    /// Whether all consumers of a queue are on nodes that must resync or are unreachable. They may have left without
+    /// this leader knowing.
     pub(super) fn doubts_consumers_of(&self, queue: QueueId, is_away: impl Fn(NodeId) -> bool) -> bool {
         let is_doubted = |key: ConsumerKey| self.doubts.contains_key(&key.node) || is_away(key.node);
         self.dispatchers.get(&queue).is_some_and(|dispatcher| dispatcher.keys().all(is_doubted))
     }
 
-    /// Hands out what is ready in a queue to whoever has room for it, up to the first message that must be read.
+    /// Delivers a queue's ready messages to consumers with credit, up to the first message that must be read from the
+    /// log.
     pub(super) fn dispatch(&mut self, shard: u32, id: QueueId, machine: &ShardMachine, act: &Act) {
         self.unread.remove(id);
         if !self.awaited.is_empty() || self.is_paused {
@@ -351,7 +354,7 @@ impl LeaderState {
         }
     }
 
-    /// Has entries read from a message on, where none are being read.
+    /// Starts to read the entries from `message` on, unless a read is in progress.
     fn read_for(&mut self, shard: u32, id: QueueId, queue: &Queue, message: u64, act: &Act) {
         if self.reading.is_some() {
             return;
@@ -362,16 +365,18 @@ impl LeaderState {
         act(Action::ReadEntries { shard, term: self.term, entries });
     }
 
-    /// These entries were read: the first of those that were asked for, and as many of the others as are small enough.
+    /// Handles a finished read. `entries` has the first requested entry, and as many of the others as fit the size
+    /// limit.
     pub(super) fn read(&mut self, shard: u32, entries: Vec<(u64, Option<Bytes>)>, machine: &ShardMachine, act: &Act) {
         let Some(id) = self.reading else { return };
         for (entry, bytes) in entries {
             if machine.needs(entry) {
-                // In one that is nowhere there is nothing.
+                // An entry that was not found is cached as empty.
                 self.bodies.insert(entry, detached(bytes.unwrap_or_default()));
-                // At once: the next one may take its place in memory. Nothing else is read before all of these are.
+                // Dispatch at once, as the next entry may evict this one. No new read starts until all of these are
+                // handled.
                 self.dispatch(shard, id, machine, act);
-                // An entry may have messages of thousands of queues: each would have it read again.
+                // An entry may have messages of thousands of queues, each of which would otherwise read it again.
                 for other in self.unread.waiting_for(entry) {
                     self.dispatch(shard, other, machine, act);
                 }

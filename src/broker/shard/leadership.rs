@@ -10,19 +10,20 @@ use crate::{
     link::{Notice, Tell},
 };
 
-/// How long a new leader waits for the nodes to begin to tell what their consumers hold.
+/// How long a new leader waits for the nodes to begin their resync reports.
 const WAIT_FOR_CLAIMS: Duration = Duration::from_millis(500);
 
 impl Replicas {
-    /// Tells a node what this one leads. A node that hears of a new leader tells it what its consumers hold.
+    /// Tells `node` which shards this node leads. A node that learns of a new leader resyncs with it.
     pub(super) fn tell_leads(&self, node: NodeId) {
         let Some(peer) = self.peers.links.peer(node) else { return };
         let epoch = self.peers.leaders.other(node, |other| other.released);
         peer.tell(Tell::Notice(self.leads(epoch)).encode());
     }
 
-    /// What other nodes are told. They hear of a shard only once it is noted to have begun: until then, those in the places of
-    /// lost mirrors may begin it again under its number, and their terms and epochs would be taken for those of this node.
+    /// Builds the announcement for other nodes. It lists a shard only once that is recorded as begun. Until then, the
+    /// replacements of lost mirrors may begin it again under the same number, and their terms and epochs would be
+    /// mistaken for this node's.
     pub(crate) fn leads(&self, epoch: u64) -> Notice {
         let may_begin_again = |shard| self.catalogue.shard_record(shard).is_some_and(|it| !it.begun);
         let shards = self.led().into_iter().filter(|(shard, _)| !may_begin_again(*shard)).collect();

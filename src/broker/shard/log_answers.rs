@@ -1,5 +1,6 @@
-//! Room for large answers to reads of logs from other nodes. Each is a copy that waits in a link, and a node asks for hundreds at a
-//! time: together they would be more than the link takes, which is given up then with all else that goes over it.
+//! A memory budget for large answers to log reads from other nodes. Each answer is a copy that waits in a link, and a
+//! node asks for hundreds at a time. Together they would overflow the link, which would then be dropped with all its
+//! other traffic.
 
 use std::{
     collections::HashMap,
@@ -14,18 +15,20 @@ use tokio::{
     time::timeout,
 };
 
-/// Bytes of large answers that are read for one node, or wait to go out to it: two of the largest messages, and some.
+/// Bytes of large answers that are being read for one node or wait to be sent to it: two of the largest messages, plus
+/// a margin.
 pub(super) const ROOM: u32 = 40 << 20;
-/// How long a read waits for its turn, and then for room. It is answered before its node gives it up and asks again beside it.
+/// How long a read waits for its turn, and then again for room. It is answered before its node times out and sends a
+/// duplicate.
 const ROOM_WAIT: Duration = Duration::from_secs(2);
 
-/// The room of each node that has asked: one with a slow link holds up no other.
+/// A budget for each requesting node, so that one with a slow link does not block the others.
 #[derive(Default)]
 pub(crate) struct LogAnswers(Mutex<HashMap<NodeId, Arc<OfNode>>>);
 
 struct OfNode {
-    /// Locked by the read that gets room next. Its time begins anew: in a long line it would have a moment left, in which only the
-    /// smaller answers ever get enough.
+    /// Locked by the read that gets room next, whose timeout then restarts. After a long line it would otherwise have
+    /// only a moment left, in which only smaller answers ever get enough room.
     turn: tokio::sync::Mutex<()>,
     room: Arc<Semaphore>,
 }
@@ -42,12 +45,12 @@ impl LogAnswers {
         all.entry(node).or_default().clone()
     }
 
-    /// Room for an answer to a node, where there is some now and nobody waits for it.
+    /// Reserves room for an answer to `node`, if it is available now and no other read waits.
     pub(crate) fn try_take(&self, node: NodeId, bytes: u64) -> Option<Room> {
         self.of(node).room.clone().try_acquire_many_owned(at_most_all(bytes)).ok().map(Room)
     }
 
-    /// Room for an answer to a node, in turn; `None` where there is none in time.
+    /// Waits in turn to reserve room for an answer to `node`. Returns `None` on timeout.
     pub(crate) async fn take(&self, node: NodeId, bytes: u64) -> Option<Room> {
         let of_node = self.of(node);
         let _turn = timeout(ROOM_WAIT, of_node.turn.lock()).await.ok()?;
@@ -59,11 +62,12 @@ fn at_most_all(bytes: u64) -> u32 {
     u32::try_from(bytes).unwrap_or(ROOM).min(ROOM)
 }
 
-/// Room that was taken. Given back when it is dropped.
+/// A reservation, released on drop.
 pub(crate) struct Room(OwnedSemaphorePermit);
 
 impl Room {
-    /// The same answer, which keeps what it needs of this until the link has written it, or has ended.
+    /// Wraps `answer` so that it keeps the part of the reservation that it needs until the link has written it or has
+    /// closed.
     pub(super) fn around(mut self, answer: Bytes) -> Bytes {
         let needed = self.0.split(answer.len());
         Bytes::from_owner(InRoom { answer, _room: needed.unwrap_or(self.0) })

@@ -18,36 +18,38 @@ use tokio::{
 use super::{LogBatch, LogRead, Replicas};
 use crate::timeouts::TO_READ;
 
-/// How long a reader waits at a replica before it looks again whether that one, and the log, are still there.
+/// How long a reader waits at a replica before it checks again that the replica and the log still exist.
 pub(crate) const WAIT: Duration = Duration::from_secs(2);
-/// How long an answer may take beyond that, where the link does not hold it up.
+/// How much longer than `WAIT` an answer may take, unless the link delays it.
 pub(crate) const DISTANCE: Duration = Duration::from_secs(5);
-/// What a read has left at least to begin, once it has its room: one that is refused makes its node turn to another replica.
+/// The minimum time that a read has left to begin once it has its room. A refused read makes its node switch to another
+/// replica.
 const TO_BEGIN: Duration = Duration::from_millis(500);
-/// Why a read of another node is refused that has not had its turn.
+/// The error for another node's read that did not get its turn in time.
 const BUSY: &str = "too many reads wait for the disk of this node";
-/// Entries whose messages are trimmed from a log at a time: every mirror has the shard locked meanwhile, and lists them in memory.
-/// It is for each log, because one entry can put messages into all logs of a shard: they would outgrow a bound that they share.
+/// The maximum number of entries whose messages are trimmed from a log at a time: every mirror locks the shard
+/// meanwhile, and lists them in memory. The limit is per log, because one entry can put messages into all logs of a
+/// shard, which would outgrow a shared limit.
 const TRIMMED_AT_A_TIME: usize = 10_000;
-/// The longest time that whoever owns a topic has to declare it again, after a start.
+/// The longest time that a topic's owner gets to redeclare it after a start.
 const LONGEST_GRACE: Duration = Duration::from_secs(5 * 60);
 
-/// What was put into a shard to trim its logs, and may not have taken effect.
+/// Trim commands that were put into a shard and may not be applied yet.
 pub(crate) struct Trimming {
     taken_effect: oneshot::Receiver<()>,
-    /// More may be left behind it.
+    /// More may be left to trim after them.
     has_more: bool,
 }
 
-/// For how long after a start nothing goes for its age from a partition that keeps so many milliseconds: the volumes may have been
-/// brought back, with a retention that was raised since. It grows by what comes in a tenth of that time at most:
-/// docs/decisions/0053-a-partition-waits-for-its-retention.md.
+/// Returns how long after a start a partition with a retention of `age` milliseconds is not trimmed by age. The volumes
+/// may have been rolled back to before the retention was raised. The partition grows at most by what arrives in a tenth
+/// of `age`: docs/decisions/0053-a-partition-waits-for-its-retention.md.
 fn grace(age: u64) -> Duration {
     Duration::from_millis(age / 10).min(LONGEST_GRACE)
 }
 
 impl Replicas {
-    /// Finds a position in a log of a shard that this node leads. `None` is to be asked again, of whoever leads then.
+    /// Finds a position in a log of a shard that this node leads. `None` means retry at the current leader.
     pub(crate) async fn find_in_log_here(&self, shard: u32, queue: u64, position: LogPosition) -> Option<u64> {
         let (replica, queue) = (self.get(shard)?, QueueId::new(queue)?);
         let find = || replica.group.machine().find_in_log(queue, position);
@@ -61,18 +63,18 @@ impl Replicas {
         if !depends_on_end {
             return Some(found);
         }
-        // Another one may lead by now, and the log may have grown there.
+        // Another node may lead by now, and the log may have grown there.
         replica.catch_up().await?;
-        // One that was deleted meanwhile looks like one that is empty.
+        // A log that was deleted meanwhile looks like an empty one.
         find().filter(|_| !self.is_gone(shard, queue))
     }
 
-    /// The answer to another node's read. Where there is no room for a large one in time, it has no messages: the node asks again.
+    /// Answers another node's read. If a large answer gets no room in time, the answer is empty, and the node retries.
     ///
     /// # Errors
     ///
-    /// Also where the journal is not read for it in time. The node turns to another replica then, as it would not after an answer
-    /// without messages; and it would soon give this read up, and ask again beside it.
+    /// Also fails if the journal read does not begin in time. Unlike an empty answer, this makes the node switch to
+    /// another replica. It would otherwise soon time out and send a duplicate read.
     pub(crate) async fn read_log_here(
         &self,
         asker: NodeId,
@@ -86,7 +88,8 @@ impl Replicas {
         let wait = Duration::from_millis(wait.into()).min(WAIT);
         let begin_by = Instant::now() + WAIT + DISTANCE - TO_READ;
         let mut found = replica.until_found(&LogRead { queue, from, wait }).await;
-        // Who reads a message of another queue again has taken memory for it, and gives it back after a few empty answers.
+        // A node that rereads a message of an ordinary queue has reserved memory for it, and releases that after a few
+        // empty answers.
         let is_log = || matches!(self.catalogue.read(|catalogue| catalogue.log(queue).is_some()), Ok(true));
         let Some(bytes) = replica.bytes_if_large(queue, &found).filter(|_| is_log()) else {
             return Ok(replica.read_found(&self.reader, queue, found, Some(begin_by)).await.ok_or(BUSY)?.encode());
@@ -101,22 +104,22 @@ impl Replicas {
         Ok(room.around(answer))
     }
 
-    /// Removes what is too old or too much from the logs that this node leads. Every replica removes the same, because the
-    /// leader says up to which message.
+    /// Trims the logs that this node leads by age and size. Every replica removes the same messages, because the leader
+    /// names the last one.
     ///
-    /// Nothing is put into a shard before what is `under_way` to it has taken effect: while its leader is heard and commits nothing,
-    /// the same would be found each time, and all of it kept.
+    /// Skips a shard until its commands in `under_way` are applied. If its leader is reachable but commits nothing,
+    /// each call would otherwise add the same commands, and they would pile up.
     ///
-    /// Returns whether more may be left than goes at a time: then this is to be called again soon.
+    /// Returns whether more may be left than one call trims. If so, call this again soon.
     pub(crate) fn trim_logs(&self, under_way: &mut BTreeMap<u32, Trimming>) -> bool {
         under_way.retain(|_, trimming| matches!(trimming.taken_effect.try_recv(), Err(TryRecvError::Empty)));
-        // More may be kept by now: after a start this copy of the catalogue is as old as its snapshot.
+        // The retention may have been raised: after a start, this copy of the catalogue is as old as its snapshot.
         let Some(open) = self.catalogue.replica.get().filter(|open| open.currency.is_current()) else { return false };
         let since_start = open.currency.since_first();
         let publishers_wait = self.shards.blocked.borrow().is_some();
         let may_spare = since_start < LONGEST_GRACE && !publishers_wait;
         let bounded = self.catalogue.read(|catalogue| {
-            // Nobody can raise the retention of another log.
+            // Only the retention of a partition can be raised.
             let spared = if may_spare { catalogue.all_partitions() } else { HashSet::new() };
             let bounded = catalogue.logs.queues.iter().filter(|(_, kept)| **kept != Retention::default());
             let found = bounded.filter_map(|(id, kept)| {
@@ -127,11 +130,12 @@ impl Replicas {
             found.collect::<Vec<_>>()
         });
         let time = self.peers.time_to_trim_by();
-        // Else all of a backup that is older than the retention would go before anybody can read it:
+        // Otherwise a backup that is older than the retention would be trimmed entirely before anybody can read it:
         // docs/decisions/0029-the-age-of-a-restored-log.md.
         let by_last_message = self.local.settings.restore_from.is_some()
             && matches!(self.catalogue.read(|catalogue| catalogue.restoration.is_some()), Ok(true));
-        // No message comes while publishers wait, and they may wait for what is to age: logs that are in use go by the clock then.
+        // No message arrives while publishers are blocked, and they may be waiting for old messages to age out. So logs
+        // that are in use then age by the clock.
         let in_use_from = if by_last_message && publishers_wait {
             self.catalogue.read(|catalogue| catalogue.logs_restored_by()).ok().flatten()
         } else {

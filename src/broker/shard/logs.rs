@@ -1,8 +1,8 @@
-//! Reading of logs, from any replica of their shard. A replica keeps nothing of who reads: a reader asks for what follows
-//! an offset, and waits here while there is nothing.
+//! Reads logs from any replica of their shard. A replica keeps no state per reader: a reader asks for the messages
+//! after an offset, and waits here while there are none.
 //!
-//! What has just come is read from memory, where readers that keep up share it; the rest is read from the journal by the
-//! thread that reads old entries, so that what is written never waits for it.
+//! Recent messages are read from a cache, shared by the readers that keep up. The rest are read from the journal by the
+//! thread that reads old entries, so that writes never wait for them.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -26,27 +26,27 @@ use super::{
     in_turn::read_in_turn,
 };
 
-/// Bytes of the messages of one answer; one bigger message may be, alone.
+/// The maximum bytes of messages in one answer. A larger message is sent alone.
 const BATCH_BYTES: u64 = 256 << 10;
-/// Messages of one answer.
+/// The maximum number of messages in one answer.
 const BATCH_MESSAGES: usize = 1024;
-/// Bytes of entries that are read from the journal for one answer: messages of other queues lie in them too. One bigger
-/// entry may be, alone.
+/// Bytes of entries that are read from the journal for one answer, including messages of other queues. A larger entry
+/// may be read alone.
 const BATCH_ENTRY_BYTES: usize = 4 << 20;
-/// A log to which so many entries came while nobody waited for them is not read any more.
+/// A log no longer counts as being read after this many entries have arrived with no reader waiting.
 const UNHEEDED: usize = 256;
 
-/// What is asked of a log.
+/// A request to read a log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LogRead {
     pub(crate) queue: QueueId,
-    /// From this message on.
+    /// The number of the first message to read.
     pub(crate) from: u64,
-    /// How long to wait while there is none.
+    /// How long to wait if there is no message.
     pub(crate) wait: Duration,
 }
 
-/// Messages of a log, encoded, in order; none where none came in time.
+/// Encoded messages of a log, in order. Empty if none arrived in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LogBatch {
     pub(crate) messages: Vec<(u64, Bytes)>,
@@ -72,16 +72,16 @@ impl LogBatch {
     }
 }
 
-/// The messages that a read is to give, before they are read. None where none came in time.
+/// The messages that a read will return, located but not read yet. Empty if none arrived in time.
 #[derive(Debug, Default)]
 pub(crate) struct LogFound {
     places: Vec<(u64, Location)>,
-    /// The first of them, as far as they are in memory.
+    /// The leading messages that are cached.
     in_memory: LogBatch,
 }
 
 impl LogFound {
-    /// Keeps no message in memory: they will be read from the journal.
+    /// Drops the messages in memory. They will be read from the journal.
     pub(crate) fn let_go(&mut self) {
         self.in_memory = LogBatch::default();
     }
@@ -92,23 +92,24 @@ impl LogFound {
 pub(super) struct Logs {
     /// Logs that are read.
     tails: HashMap<QueueId, Tail>,
-    /// Those of them that the shard has not made yet. No effect tells that such a one is deleted.
+    /// The logs in `tails` that the shard has not created yet. Deleting such a log produces no effect.
     unmade: BTreeSet<QueueId>,
-    /// The entries that came last to such logs.
+    /// The latest entries of the logs that are being read.
     recent: EntryCache,
 }
 
 /// The end of a log that is read.
 #[derive(Debug, Default)]
 struct Tail {
-    /// Changes with the log.
+    /// Signals each change of the log.
     changes: watch::Sender<()>,
-    /// Entries that came to it since somebody waited for one.
+    /// The number of entries that have arrived since a reader last waited.
     unheeded: usize,
 }
 
 impl Logs {
-    /// Changes whenever this log does, and is closed when it is forgotten. `None` where it is gone.
+    /// Returns a receiver that signals each change of a log, and closes when the log is no longer tracked. `None` if
+    /// the log is deleted.
     fn changes(&mut self, queue: QueueId, machine: &ShardMachine) -> Option<watch::Receiver<()>> {
         if machine.is_gone(queue) {
             return None;
@@ -121,7 +122,7 @@ impl Logs {
         Some(tail.changes.subscribe())
     }
 
-    /// An entry was applied.
+    /// Handles an applied entry.
     pub(super) fn follow(&mut self, entry: u64, command: &Bytes, effects: &Effects, machine: &ShardMachine) {
         if self.tails.is_empty() {
             return;
@@ -157,20 +158,20 @@ impl Logs {
         }
     }
 
-    /// Lets go of a large entry that nobody reads.
+    /// Evicts a large entry that nobody reads.
     pub(super) fn shrink(&mut self) {
         self.recent.shrink();
     }
 
-    /// The state is another one, in which any log may be gone. Whoever waits gets nothing, and asks again.
+    /// Resets after the state was replaced, as any log may be gone. Waiting readers get an empty answer and retry.
     pub(super) fn restored(&mut self) {
         *self = Self::default();
     }
 }
 
 impl ShardState {
-    /// The number of the message at a position of a log; `None` where this replica does not lead, so that what was confirmed
-    /// may be missing here, and where it has lost a page.
+    /// Returns the number of the message at a position of a log. Returns `None` if this replica does not lead, as it
+    /// may then lack confirmed messages, or if it has lost a page.
     pub(crate) fn find_in_log(&self, queue: QueueId, position: LogPosition) -> Option<u64> {
         if !self.is_leading() {
             return None;
@@ -192,7 +193,7 @@ impl ShardState {
         logs.changes(queue, machine)
     }
 
-    /// What is to be read, where there is anything, and what of it is in memory.
+    /// Locates the messages for a read, if any, and fetches those that are cached.
     fn look(&mut self, read: &LogRead) -> LogFound {
         let (machine, logs) = self.machine_and_logs();
         let places = machine.queue(read.queue).map(|queue| queue.places_from(read.from, BATCH_MESSAGES, BATCH_BYTES));
@@ -217,7 +218,7 @@ impl Replica {
         let until = Instant::now() + read.wait;
         let changes = self.group.machine().changes_of_log(read.queue);
         let Some(mut changes) = changes else {
-            // Not at once: a reader asks again without a pause for as long as its catalogue has the log.
+            // Do not answer at once: a reader retries without a pause for as long as its catalogue has the log.
             sleep_until(until).await;
             return LogFound::default();
         };
@@ -228,15 +229,15 @@ impl Replica {
                 return found;
             }
             let changed = timeout_at(until, changes.changed()).await;
-            // Where it was deleted, whoever asks finds that out from the catalogue.
+            // If the log was deleted, the reader learns that from the catalogue.
             if !matches!(changed, Ok(Ok(()))) || self.group.machine().machine().queue(read.queue).is_none() {
                 return LogFound::default();
             }
         }
     }
 
-    /// The bytes of what was found of a log, where these may be more than an answer has as a rule. Of what is not in memory, all
-    /// that the log has in the same entries counts: nothing tells which of those messages are the large ones.
+    /// Returns the size of the messages in `found`, if it may exceed that of a normal answer. If they are not cached,
+    /// all of the log's messages in the same entries count, as it is unknown which of them are large.
     pub(crate) fn bytes_if_large(&self, queue: QueueId, found: &LogFound) -> Option<u64> {
         let bytes: u64 = if found.in_memory.messages.is_empty() {
             let (first, last) = (found.places.first()?.0, found.places.last()?.1.entry);
@@ -249,7 +250,7 @@ impl Replica {
         (bytes > BATCH_BYTES).then_some(bytes)
     }
 
-    /// Reads what was found of a log. `None` where that is in the journal, and its read has not begun by the time that is given.
+    /// Reads the messages in `found`. Returns `None` if that needs a journal read which has not begun by `begin_by`.
     pub(crate) async fn read_found(
         &self,
         reader: &DiskReader,
@@ -270,14 +271,15 @@ impl Replica {
 fn read_places(group: &Group<ShardState>, queue: QueueId, places: &[(u64, Location)]) -> LogBatch {
     take_from(queue, places, |entry| {
         let bytes = group.command(entry)?;
-        // Whoever applies entries does not wait while this one is opened.
+        // Open the entry outside the lock, so that applying entries does not wait.
         let left_out = group.machine().machine().left_out(entry).ok_or(io::ErrorKind::NotFound)?.to_vec();
         Ok((bytes.len(), OpenedEntry::new(bytes, &left_out)))
     })
 }
 
-/// Takes messages from entries, which are opened with their bytes. Where one is gone, because it was trimmed meanwhile, so are
-/// its messages. One that cannot be read ends the batch: whoever reads on elsewhere is to get what is in it.
+/// Extracts messages from entries; `open` returns an entry's size and content. An entry that was trimmed meanwhile is
+/// skipped. An unreadable entry ends the batch, so that the reader gets its messages when it continues at another
+/// replica.
 fn take_from(
     queue: QueueId,
     places: &[(u64, Location)],
@@ -297,7 +299,7 @@ fn take_from(
         };
         read += bytes;
         for (number, place) in of_entry {
-            // What was emptied has gone meanwhile.
+            // An emptied message has been removed meanwhile.
             let message = opened.message(queue, place.ordinal).filter(|message| !message.is_empty());
             messages.extend(message.map(|message| (*number, message.clone())));
         }

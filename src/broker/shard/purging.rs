@@ -1,4 +1,5 @@
-//! Purging a queue. A call whose answer is lost is made again, so only one that names the last message to go removes any.
+//! Purges a queue. A call whose answer is lost is repeated, so a call removes messages only if it names the last one to
+//! remove.
 
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use crate::{
     timeouts::PATIENCE,
 };
 
-/// How long a purge goes on before whoever asked hears how far it is: well within an attempt.
+/// How long a purge runs before it reports its progress to the caller: well within the timeout of one attempt.
 const PURGED_FOR: Duration = Duration::from_secs(1);
 
 impl Replicas {
-    /// Removes what is ready in a queue of a shard that this node leads, a part of it after the other. Returns how many messages
-    /// have gone and, where only these numbers are to go, those that it did not get to in time. Where the last is open,
-    /// it only gives those that there are.
+    /// Removes the ready messages of a queue in chunks, in a shard that this node leads. Returns how many were removed
+    /// and, if `numbers` limits the range, the part that it did not reach in time. If the range is open-ended, this
+    /// only returns the queue's current range.
     pub(crate) async fn purge_here(
         &self,
         shard: u32,
@@ -27,15 +28,15 @@ impl Replicas {
         let replica = self.get(shard)?;
         let mut purge = replica.group.machine().purge(queue, numbers)?;
         if !purge.goes_on() {
-            // A leader that was replaced does not know of what its successor has confirmed. Not by an entry: programs that purge
-            // an empty queue again and again would use up the last room of a disk.
+            // A deposed leader does not know what its successor has confirmed. This check writes no entry: programs
+            // that keep purging an empty queue would use up the last disk space.
             replica.catch_up().await?;
             purge = replica.group.machine().purge(queue, numbers)?;
         }
         let Some(queue) = QueueId::new(queue) else { return Some((0, None)) };
         if purge.goes_on() {
             replica.prove_majority().await?;
-            // Not before that: a leader that was replaced does not know of the last messages, and they would stay.
+            // Only after proving the quorum: a deposed leader does not know the latest messages, and they would stay.
             if numbers == Some(OPEN) {
                 return Some((0, Some(purge.left())));
             }
@@ -47,7 +48,7 @@ impl Replicas {
             }
             let ready = replica.group.machine().purge_next(queue, &mut purge)?;
             if ready.is_empty() {
-                // All of these are held.
+                // All messages in this chunk are unsettled.
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -55,7 +56,7 @@ impl Replicas {
             self.shards.put(shard, Some(waiter), |commands| {
                 #[cfg(feature = "simulation")]
                 if ferrymq_replication::simulation::Flaw::PurgeKeepsCredit.is_set() {
-                    // What is held goes too, and those who hold it are not told.
+                    // Removes unsettled messages too, without notifying their holders.
                     return commands.purge(queue, ready.last().copied().unwrap_or_default(), &[]);
                 }
                 commands.accept(queue, &ready);

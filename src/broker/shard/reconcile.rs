@@ -1,4 +1,4 @@
-//! The queues that upkeep makes, deletes and clears in the shards that this node leads, and the time of these shards.
+//! Reconciles the shards that this node leads: creates, deletes and clears queues, and corrects each shard's time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,19 +12,20 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use super::{Replica, Replicas};
 use crate::gateway::Outbox;
 
-/// Queues that are gone are remembered one by one up to so many a shard.
+/// The maximum number of deleted queues that a shard remembers individually.
 const GONE_REMEMBERED: usize = 1000;
 /// Milliseconds by which a shard's time must be ahead to be set back. Clocks that count as one differ by up to ten seconds, and a
 /// stamp may be ten more ahead of its clock.
 const REWIND_BEYOND: u64 = 30_000;
 
-/// The shards in which what a step of upkeep has put has not taken effect. It puts nothing more there: a leader may commit nothing
-/// and not pause, as the only mirror on a full disk. The same would be found each time, and all of it kept.
+/// The shards that have not yet applied the commands of a reconcile step. The step adds no more there, because a leader
+/// may commit nothing without pausing, such as the only mirror on a full disk. The same commands would pile up with
+/// each round.
 #[derive(Default)]
 pub(crate) struct InFlight(BTreeMap<u32, oneshot::Receiver<()>>);
 
 impl InFlight {
-    /// Notes all that was put into a shard so far.
+    /// Tracks all commands that were put into `outbox` so far.
     fn note(&mut self, outbox: &Outbox) {
         if let Some(taken_effect) = outbox.behind_all() {
             self.0.insert(outbox.shard(), taken_effect);
@@ -42,7 +43,7 @@ impl InFlight {
 }
 
 impl Replicas {
-    /// Where a long queue was deleted and nothing else comes, its messages are let go of all the same.
+    /// Keeps freeing the messages of a long deleted queue, even if its shard gets no other commands.
     pub(crate) fn clear_shards(&self, under_way: &mut InFlight) {
         under_way.forget_ended();
         for (shard, replica) in self.all() {
@@ -57,8 +58,9 @@ impl Replicas {
         }
     }
 
-    /// Makes the queues of the shards that this node leads those that the catalogue has. Nodes that are `reached` only by others
-    /// may still have consumers, and so may those within reach: what they tell waits behind the messages on their links.
+    /// Reconciles the queues of the shards that this node leads with the catalogue. Nodes that are `reached` only by
+    /// others may still have consumers. So may reachable nodes, as their reports wait behind the messages on their
+    /// links.
     pub(crate) fn reconcile_queues(self: &Arc<Self>, under_way: &mut InFlight, reached: &BTreeSet<NodeId>) {
         under_way.forget_ended();
         let misses_running_node = reached.iter().any(|node| !self.peers.is_within_reach(*node));
@@ -85,7 +87,7 @@ impl Replicas {
             };
             let missing = wanted.difference(&there).filter_map(|id| QueueId::new(*id));
             let to_make: Vec<QueueId> = missing.filter(|id| !gone.contains(id)).collect();
-            // One with a higher number is newer than this node's copy of the catalogue.
+            // A queue with a higher number is newer than this node's copy of the catalogue.
             let unwanted = there.difference(&wanted).filter(|id| **id <= next);
             let to_delete: Vec<QueueId> = unwanted.filter_map(|id| QueueId::new(*id)).collect();
             let all_made = QueueId::new(next).filter(|_| remembers > GONE_REMEMBERED);
@@ -107,7 +109,8 @@ impl Replicas {
                 tracing::info!(shard, queue, "a queue that the catalogue has no more is deleted");
                 self.shards.put(shard, None, |commands| commands.delete(queue));
             }
-            // Behind those that are made above: whatever else has a number up to this one is gone.
+            // This must follow the creations above: every other queue with a number up to `next` then counts as
+            // deleted.
             if let Some(next) = all_made {
                 self.shards.put(shard, None, |commands| commands.all_made(next));
             }
@@ -115,7 +118,8 @@ impl Replicas {
         }
     }
 
-    /// Returns the leader's term and the latest time that it can be, where the shard's time is far ahead of that.
+    /// Returns the leader's term and an upper bound of the current time, if the shard's time is far ahead of that
+    /// bound.
     fn rewind_for(&self, replica: &Replica) -> Option<(u64, u64)> {
         // A catalogue that was restored or recovered may have a lower level than its shards.
         let term = replica.serves().filter(|_| self.catalogue.has_queue_rules())?;

@@ -1,4 +1,4 @@
-//! A replica of a shard on this node, and what follows a change of leader.
+//! A replica of a shard on this node, and how it reacts to a change of leader.
 
 use std::{
     io,
@@ -20,10 +20,10 @@ use tokio::{
 
 use super::{Batcher, Replicas, ShardState, forwarding::forward, in_turn::read_in_turn};
 
-/// Bytes of entries at which no more are read ahead of consumers.
+/// Read-ahead for consumers stops at this many bytes of entries.
 const READ_AHEAD_BYTES: usize = 1 << 20;
-/// A leader that no majority has answered for so long hands nothing out. Far more than its lease, which slow disks let run out
-/// again and again.
+/// A leader stops delivering if no quorum has answered for this long. This is far longer than its lease, which often
+/// expires on slow disks.
 const PAUSE_AFTER: Duration = Duration::from_secs(5);
 
 /// A replica.
@@ -36,13 +36,14 @@ pub(crate) struct Replica {
     pub(super) forwarded: Notify,
     /// Held while the members are changed.
     pub(crate) reconfiguring: Mutex<()>,
-    /// Held while the catalogue is told that the shard has begun: upkeep finds that again and again until it knows.
+    /// Held while recording in the catalogue that the shard has begun. Upkeep finds that task in every round until it
+    /// is recorded.
     pub(crate) noting_begun: Mutex<()>,
-    /// The same, that it is restored.
+    /// Likewise, held while recording that the shard is restored.
     pub(crate) noting_restored: Mutex<()>,
-    /// The same, that queues of it are gone.
+    /// Likewise, held while recording that queues of the shard are deleted.
     pub(crate) noting_gone: Mutex<()>,
-    /// The term in which this replica hands out messages; 0 where it does not.
+    /// The term in which this replica delivers messages, or 0 if it does not.
     serves: Arc<AtomicU64>,
     tasks: std::sync::Mutex<JoinSet<()>>,
 }
@@ -57,7 +58,8 @@ impl Replica {
             let (batcher, group) = (batcher.clone(), group.clone());
             let (catalogue, peers) = (replicas.catalogue.clone(), replicas.peers.clone());
             async move {
-                // Until then it may be begun again under its number, and would want requests that their nodes have let go of.
+                // Until then the shard may be begun again under the same number, and would expect requests that their
+                // senders have dropped.
                 catalogue.until_begun(group.id()).await;
                 let first = catalogue.request_to_skip(group.id());
                 batcher.run(group, first, move |node, notice| peers.notify(node, notice)).await;
@@ -79,23 +81,23 @@ impl Replica {
         })
     }
 
-    /// The term in which this replica leads and hands out messages. Who is told of it tells what its consumers hold, once:
-    /// so it is not told before this replica can take that.
+    /// Returns the term in which this replica leads and delivers messages. A node that learns of the term resyncs only
+    /// once, so the term is not announced before this replica can take the report.
     pub(crate) fn serves(&self) -> Option<u64> {
         Some(self.serves.load(Ordering::Acquire)).filter(|term| *term > 0)
     }
 
-    /// Whether upkeep is to put commands into the shard: this replica leads, and has not paused. Without a majority the same
-    /// would be found each time, and all of it kept.
+    /// Whether upkeep may put commands into the shard: this replica leads and is not paused. Without a quorum, the same
+    /// commands would pile up with each round.
     pub(crate) fn takes_upkeep(&self) -> bool {
         self.serves().is_some() && !self.group.machine().is_paused()
     }
 
-    /// Commits an empty entry, and gives the term in which this replica leads: a majority has followed it since this call. `None`
-    /// where it does not lead, has paused, or does not get that done.
+    /// Commits an empty entry to prove that a quorum has followed this replica since the call, and returns its term.
+    /// Returns `None` if it does not lead, is paused, or fails to commit.
     ///
-    /// What is put into a shard cannot be taken back, and takes effect however long after its client was refused. So this comes
-    /// before whatever destroys: docs/decisions/0040-no-majority-no-deletion.md.
+    /// A command that was put into a shard cannot be withdrawn, and may be applied long after its client was refused.
+    /// So this precedes every destructive command: docs/decisions/0040-no-majority-no-deletion.md.
     pub(crate) async fn prove_majority(&self) -> Option<u64> {
         let term = self.serves().filter(|_| self.takes_upkeep())?;
         let committed = async { self.group.propose(Bytes::new()).await.ok()?.applied().await.ok() };
@@ -103,10 +105,11 @@ impl Replica {
         self.serves().filter(|now| *now == term)
     }
 
-    /// Waits until this replica has applied all that was committed before this call, and writes nothing for that. `None` where it
-    /// does not lead, has paused, or no majority follows it: who is cut off takes itself for the leader until it hears of another.
+    /// Waits until this replica has applied all that was committed before this call, without writing anything. Returns
+    /// `None` if it does not lead, is paused, or has no quorum: a partitioned leader believes that it leads until it
+    /// hears of a successor.
     pub(crate) async fn catch_up(&self) -> Option<()> {
-        // It would wait for a majority in vain, and keep one of the requests of a link.
+        // The call would wait for a quorum in vain, and occupy one of a link's request slots.
         if !self.takes_upkeep() {
             return None;
         }
@@ -117,19 +120,19 @@ impl Replica {
         timeout(PAUSE_AFTER, applied).await.ok().flatten()
     }
 
-    /// Pauses the hand-outs while no majority answers, and resumes them when one does. A leader that is cut off does not hear
-    /// that it was replaced: what it has may have been settled elsewhere long ago.
+    /// Pauses deliveries while no quorum answers, and resumes them when one does. A partitioned leader does not learn
+    /// that it was replaced, and its messages may have been settled elsewhere long ago.
     pub(crate) fn pause_without_majority(&self) {
         let Some(term) = self.serves() else { return };
         match self.group.has_heard_majority(term, PAUSE_AFTER) {
             Some(true) => self.group.machine().resume(term),
             Some(false) => self.group.machine().pause(term),
-            // It is about to follow.
+            // The replica is about to become a follower.
             None => {}
         }
     }
 
-    /// Reads entries of the log for the leader of this term: the first, and others until there are enough bytes.
+    /// Reads log entries for the leader of `term`: the first of `entries`, and more up to the read-ahead limit.
     pub(crate) fn read(&self, reader: &DiskReader, term: u64, entries: Vec<u64>) {
         let group = self.group.clone();
         reader.read(move || {
@@ -139,8 +142,8 @@ impl Replica {
         });
     }
 
-    /// The content of a message. One is read at a time: its whole entry is in memory meanwhile, and in no budget. `None` also
-    /// where its read has not begun by the time that is given.
+    /// Reads a message's content. Only one is read at a time, as its whole entry is in memory meanwhile, outside any
+    /// budget. Also returns `None` if the read has not begun by `begin_by`.
     pub(crate) async fn message(
         &self,
         reader: &DiskReader,
@@ -166,10 +169,11 @@ impl Replica {
     }
 }
 
-/// The first of these entries, and others until there are enough bytes, or one cannot be read. One that is nowhere has no bytes.
+/// Reads the first of `entries`, and more until the read-ahead limit or a read error. An entry that is not found has no
+/// bytes.
 ///
-/// `None` where the first cannot be read. The node ends by that, and its leader is to wait until then: the next one has these
-/// messages, and those behind them must not come first.
+/// Returns `None` if the first cannot be read. That error stops the node, and the leader must wait until then: the next
+/// leader has these messages, and later ones must not overtake them.
 pub(super) fn read_ahead(
     shard: u32,
     entries: Vec<u64>,
@@ -179,11 +183,11 @@ pub(super) fn read_ahead(
     for entry in entries {
         let found = match command(entry) {
             Ok(found) => Some(found),
-            // It is needed no more.
+            // The entry is no longer needed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
                 tracing::error!(shard, entry, %error, "an entry cannot be read");
-                // What is of no known form ends no node, and would be waited for in vain.
+                // An entry of unknown format does not stop the node, so waiting for that would be in vain.
                 if error.kind() != io::ErrorKind::InvalidData {
                     return (!read.is_empty()).then_some(read);
                 }
@@ -199,7 +203,8 @@ pub(super) fn read_ahead(
     Some(read)
 }
 
-/// Returns a time after which no entry of a shard is stamped so far, also by an earlier leader, and before which none will be.
+/// Returns an upper bound of a shard's entry stamps so far, including those of earlier leaders. No future stamp will be
+/// below it.
 pub(super) fn latest_stamp(group: &Group<ShardState>) -> u64 {
     let applied = group.machine().machine().now(0);
     group.advance_time(applied)
@@ -216,7 +221,8 @@ async fn follow_leadership(group: Arc<Group<ShardState>>, replicas: Weak<Replica
             latest_stamp(&group);
             let (awaited, out_of_reach) = replicas.peers.split_by_reach();
             group.machine().lead(now.term, awaited);
-            // Before anybody hears who leads, and tells. Nothing is deleted meanwhile: this node itself is awaited.
+            // This must precede the announcement, to which nodes respond with a resync. Nothing is deleted meanwhile,
+            // as this node itself is awaited.
             group.machine().not_heard(out_of_reach);
             serves.store(now.term, Ordering::Release);
             replicas.announce_leadership(group.id(), now.term);
@@ -231,7 +237,7 @@ async fn follow_leadership(group: Arc<Group<ShardState>>, replicas: Weak<Replica
     }
 }
 
-/// A leader that another one has followed goes on: only as a flaw of a simulation.
+/// Whether a deposed leader keeps serving, which happens only as a simulated flaw.
 #[cfg(not(feature = "simulation"))]
 fn keeps_serving() -> bool {
     false

@@ -17,7 +17,7 @@ pub(crate) struct Replicas {
     pub(super) catalogue: Arc<CatalogueClient>,
     pub(super) shards: Arc<ShardClient>,
     pub(crate) open: RwLock<HashMap<u32, Arc<Replica>>>,
-    /// Shards that are not open here, and whose members have lately taken this node for one of them.
+    /// Shards that are not open here, but whose members have recently treated this node as a member.
     pub(crate) counted_in: Mutex<BTreeSet<u32>>,
     pub(super) forwarding: Forwarding,
     /// Bounds the deletions that wait for other nodes: their calls must not take all requests of a link.
@@ -30,13 +30,13 @@ pub(crate) struct Replicas {
 /// What scrubbing has found since the node was started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ScrubFigures {
-    /// When the last pass ended, in milliseconds since 1970. None ends while something is wrong.
+    /// When the last pass ended, in milliseconds since 1970. No pass ends while something is wrong.
     pub ended: Option<u64>,
-    /// The pass stands at damage.
+    /// The pass has stopped at damaged data.
     pub damaged: bool,
-    /// It stands at a place that the disk does not read.
+    /// The pass has stopped at data that the disk cannot read.
     pub unreadable: bool,
-    /// The shard in which it stands at either.
+    /// The shard in which the pass has stopped for either reason.
     pub shard: Option<u32>,
 }
 
@@ -72,10 +72,10 @@ impl Replicas {
         replicas.iter().map(|(shard, replica)| (*shard, replica.clone())).collect()
     }
 
-    /// Has the groups of this node stamp what they take by that clock.
+    /// Makes this node's groups stamp their entries by the agreed clock.
     pub(crate) fn set_clocks(&self) {
         let Some(clock) = self.peers.agreed_clock() else { return };
-        // A restore to a time takes the catalogue and its shards as they were together.
+        // A point-in-time restore needs the catalogue and the shards as of the same moment.
         if let Some(open) = self.catalogue.replica.get() {
             open.group.set_clock(clock);
         }
@@ -88,15 +88,15 @@ impl Replicas {
         self.scrubbed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The shard in which the pass stands at damage. A base of it would come to that place, and have all data set aside, whether
-    /// that is safe or not.
+    /// Returns the shard in which scrubbing has stopped at damage. Archiving a base of it would hit the damage and
+    /// cause all data to be set aside, whether or not that is safe.
     pub(crate) fn damaged_shard(&self) -> Option<u32> {
         let ScrubFigures { damaged, shard, .. } = *self.scrub_figures();
         shard.filter(|_| damaged)
     }
 
-    /// Makes a replica and adds it, in one step: its tasks run at once, and where it leads, what this node tells it would be lost
-    /// if it were not found.
+    /// Creates and registers a replica in one step. Its tasks start at once, and if it leads, this node's messages to
+    /// it would be lost while it is not registered.
     pub(crate) fn add(&self, shard: u32, make: impl FnOnce() -> Arc<Replica>) -> Arc<Replica> {
         let mut replicas = self.open.write().unwrap_or_else(PoisonError::into_inner);
         let replica = make();

@@ -12,7 +12,8 @@ use crate::{
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replicas {
-    /// What this node leads; the sides of a shard one behind the other.
+    /// Returns reports on the groups that this node leads. A shard gets consecutive reports, one for each of its voter
+    /// sets.
     pub(crate) fn own_report(&self) -> Vec<ShardReport> {
         let mut reports = Vec::new();
         let mut report = |shard, view: ferrymq_replication::GroupView, messages| {
@@ -43,7 +44,7 @@ impl Replicas {
         Some(state.machine().remaining())
     }
 
-    /// What every node that answers leads, and its version.
+    /// Returns the reports and the version of every node that answers.
     pub(crate) async fn gather_reports(&self) -> BTreeMap<u64, (Vec<ShardReport>, String)> {
         let asked = self.peers.links.peers().into_iter().map(|(node, peer)| async move {
             let reply = peer.call(encode(&Call::Report), REPORT_TIMEOUT).await.ok()?;

@@ -20,13 +20,13 @@ use crate::link::Activation;
 
 /// Milliseconds by which a shard's last stamp may be ahead of the agreed time. A later one came from a wrong clock.
 const BELIEVED_AHEAD: u64 = 10_000;
-/// How soon a leader looks again while it does not know the time, or who consumes.
+/// How soon a leader checks again while it does not know the time or the consumers.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
-/// Returns the milliseconds since 1970 that most brokers agree on; none while too few have told their time.
+/// Returns the milliseconds since 1970 that most brokers agree on, or `None` while too few have reported their time.
 pub(super) type AgreedTime = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 
-/// What a leader keeps of one queue with rules.
+/// The leader's state for one queue with rules.
 #[derive(Default)]
 struct QueueRules {
     /// Whether its messages may expire; none until the catalogue was asked. The machine cannot tell a log from a queue.
@@ -35,13 +35,13 @@ struct QueueRules {
     unused_since: Option<Instant>,
     /// The most that the shard's stamps were ahead of the agreed time. Its messages can expire late by as much.
     stamped_ahead: Duration,
-    /// The active consumer whose node was told so.
+    /// The active consumer that was announced to its node.
     announced: Option<ConsumerKey>,
     /// The consumer that earlier leaders activated last, until this one dispatches.
     inherited: Option<(Activation, ConsumerKey)>,
 }
 
-/// What a leader keeps of all queues with rules.
+/// The leader's state for all queues with rules.
 pub(super) struct Rules {
     time: AgreedTime,
     queues: BTreeMap<QueueId, QueueRules>,
@@ -57,7 +57,7 @@ pub(super) struct Rules {
     /// Whether a running node was out of reach at the last look. It accepts declarations and consumers without this leader.
     pub(super) misses_running_node: bool,
     activations: u64,
-    /// Nodes that have not told who consumes there, and whether each was known to run at the last look.
+    /// Nodes that have not resynced, and whether each was known to be running at the last check.
     silent: BTreeMap<NodeId, bool>,
 }
 
@@ -106,7 +106,7 @@ impl Rules {
         }
     }
 
-    /// Restarts it for all queues with their next dispatch, as no client could use them.
+    /// Restarts the expiry time of all queues at their next dispatch, as no client could use them.
     pub(super) fn forget_unused(&mut self) {
         self.queues.values_mut().for_each(|queue| queue.unused_since = None);
     }
@@ -120,7 +120,7 @@ impl Rules {
         self.silent.entry(node).or_default();
     }
 
-    /// Notes that a node has told who consumes there. It may have missed announcements, so they are repeated.
+    /// Records that a node has resynced. It may have missed announcements, so they are repeated.
     pub(super) fn heard(&mut self, node: NodeId) {
         self.silent.remove(&node);
         for queue in self.queues.values_mut() {
@@ -150,7 +150,7 @@ impl LeaderState {
         Some(time)
     }
 
-    /// Applies a queue's rules behind a dispatch at this time, before its deliveries go out, and sets its timer.
+    /// Applies a queue's rules after a dispatch at `time`, before its deliveries go out, and sets its timer.
     pub(super) fn enforce(&mut self, shard: u32, (id, queue): (QueueId, &Queue), time: Option<u64>, act: &Act) {
         let Some(dispatcher) = self.dispatchers.get_mut(&id) else { return };
         let known = self.rules.queues.entry(id).or_default();
@@ -181,7 +181,7 @@ impl LeaderState {
         }
     }
 
-    /// Returns how long a queue stays at least; zero where it has expired, and none while it cannot expire.
+    /// Returns the minimum time until a queue expires: zero if it has expired, and `None` while it cannot expire.
     pub(super) fn until_expiry(&mut self, id: QueueId, queue: &Queue) -> Option<Duration> {
         let expires = Duration::from_millis(queue.config()?.attributes.expires?);
         let is_consumed = self.dispatchers.get(&id).is_some_and(|dispatcher| dispatcher.consumers() > 0);

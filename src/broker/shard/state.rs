@@ -1,4 +1,4 @@
-//! The replicated machine of a shard, and the hand-outs while this replica leads.
+//! The replicated state machine of a shard, and the dispatchers while this replica leads.
 
 mod claims;
 mod get;
@@ -33,11 +33,10 @@ use crate::{
 
 pub(crate) use self::{get::Taken, renewal::Renewal};
 
-/// Messages as they are handed out, each encoded.
+/// Deliveries, each with its encoded message.
 pub(crate) type Handed = Vec<(Unsettled, Bytes)>;
 
-/// What a node was taken to hold and has lost, or was held at one that is not known (0); whoever leads in this term takes it
-/// back.
+/// Unsettled messages that a node has lost, or that an unknown node (0) held. The leader of `term` requeues them.
 pub(crate) struct Lost {
     pub(crate) node: NodeId,
     pub(crate) term: u64,
@@ -46,20 +45,20 @@ pub(crate) struct Lost {
 
 /// Whether a queue may be deleted, as far as its leader can tell.
 pub(crate) enum Closing {
-    /// Somebody consumes.
+    /// The queue has consumers.
     InUse,
-    /// In this term, with so many messages that nobody holds.
+    /// The deletion has begun in `term`. `messages` counts those that are ready.
     Begun { term: u64, messages: u64 },
 }
 
-/// Messages of a queue that a new leader goes through to find what was handed out and is with nobody.
+/// How many messages of a queue a new leader scans for those that were delivered and that no node holds.
 const ORPHANS: usize = 10_000;
-/// Messages that a purge goes through at a time: whoever else needs the shard waits for as long as that takes.
+/// How many messages a purge scans at a time. The shard is locked meanwhile.
 const PURGED_AT_A_TIME: usize = 20_000;
-/// Messages that a lost node held, of which the same is true.
+/// How many unsettled messages of a lost node are released at a time. The shard is locked meanwhile.
 const LOST_AT_A_TIME: usize = 50_000;
 
-/// A purge that is under way.
+/// A purge in progress.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Purge {
     next: u64,
@@ -74,7 +73,7 @@ impl Purge {
         self.messages > 0 && self.next <= self.last
     }
 
-    /// The numbers that are left, from the first to the last.
+    /// Returns the first and last message number of the remaining range.
     pub(crate) fn left(&self) -> (u64, u64) {
         (self.next, self.last)
     }
@@ -119,24 +118,26 @@ impl ShardState {
         self.lead.is_some()
     }
 
-    /// This replica leads from now on; these nodes are to say first what they hold.
+    /// Makes this replica the leader. The nodes in `awaited` must resync first.
     pub(crate) fn lead(&mut self, term: u64, awaited: BTreeSet<NodeId>) {
         self.lead = Some(LeaderState::new(term, awaited, self.time.clone()));
     }
 
-    /// This replica leads no more.
+    /// Drops the leader state.
     pub(crate) fn follow(&mut self) {
         self.lead = None;
     }
 
-    /// The leader of this term hands nothing out until it resumes. Consumers stay attached, and keep what they hold.
+    /// Stops the deliveries of the leader of `term` until it resumes. Consumers stay attached and keep their unsettled
+    /// messages.
     pub(crate) fn pause(&mut self, term: u64) {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && !lead.is_paused) else { return };
         tracing::warn!(shard = self.shard, term, "no majority of a shard's mirrors answers: nothing is handed out");
         lead.is_paused = true;
     }
 
-    /// The leader of this term goes on where it has paused, also for consumers that came or got room meanwhile.
+    /// Resumes the deliveries of the leader of `term` if it is paused, also to consumers that attached or got credit
+    /// meanwhile.
     pub(crate) fn resume(&mut self, term: u64) {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && lead.is_paused) else { return };
         tracing::info!(shard = self.shard, term, "a majority of a shard's mirrors answers again");
@@ -145,14 +146,14 @@ impl ShardState {
         self.dispatch_each();
     }
 
-    /// Whether this replica leads and has paused: its queues may be others by now than it knows.
+    /// Whether this replica leads and is paused. Its view of the queues may then be stale.
     pub(crate) fn is_paused(&self) -> bool {
         self.lead.as_ref().is_some_and(|lead| lead.is_paused)
     }
 
-    /// Attaches a consumer; `None` where this replica does not lead, or does not know yet who has a queue for itself, and where
-    /// it is being decided whether the queue stays. Also where those in its way may have left: until their nodes have told, or
-    /// are gone, and while these are away.
+    /// Attaches a consumer. Returns `None` if this replica does not lead, does not know the exclusive consumers yet, or
+    /// the queue's deletion is being decided. Also returns `None` if the conflicting consumers may have left: while
+    /// their nodes are unreachable, and until those have resynced or are gone.
     pub(crate) fn attach_or_wait(
         &mut self,
         node: NodeId,
@@ -172,7 +173,7 @@ impl ShardState {
         Some(attached)
     }
 
-    /// Attaches a consumer while no node is away.
+    /// Attaches a consumer as if all nodes were reachable.
     #[cfg(test)]
     pub(crate) fn attach(&mut self, node: NodeId, attachment: &Attachment) -> Option<bool> {
         self.attach_or_wait(node, attachment, |_| false)
@@ -188,8 +189,9 @@ impl ShardState {
         }
     }
 
-    /// As [`ShardState::find_deserted`], but that is put off for a while where this leader misses one of these nodes, which are
-    /// known to run: it hears of their consumers once their links have carried that, or hands the shard to a mirror that does.
+    /// Like [`ShardState::find_deserted`], but postponed for a while if this leader misses one of the nodes known to be
+    /// `running`. It learns of their consumers once their links have carried the reports, or transfers the shard to a
+    /// mirror that does.
     pub(crate) fn find_deserted_or_wait_for(&mut self, running: &BTreeSet<NodeId>) {
         let Some(lead) = self.lead.as_mut() else { return };
         lead.holders.look(running);
@@ -200,15 +202,15 @@ impl ShardState {
         }
     }
 
-    /// Looks for queues that are to go with their last consumer, and have had none since the last time: a node that is out of
-    /// reach, or has yet to tell a new leader of its consumers, has some time for that.
+    /// Deletes queues marked for auto-deletion that have had no consumer since the last check. The delay gives a node
+    /// time if it is unreachable or has yet to resync with a new leader.
     fn find_deserted(&mut self) {
         #[cfg(feature = "simulation")]
         if ferrymq_replication::simulation::Flaw::DesertedStays.is_set() {
             return;
         }
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return };
-        // One that does not reach this leader never tells: that is no reason to keep every queue.
+        // A node that cannot reach this leader never resyncs, which is no reason to keep every queue.
         lead.unheard.retain(|_, was_unheard| !std::mem::replace(was_unheard, true));
         lead.missed.look();
         lead.desert_left(self.shard, &self.machine, &*self.act);
@@ -222,8 +224,8 @@ impl ShardState {
         lead.deserted = deserted;
     }
 
-    /// A queue is to be deleted; where that has a condition, nobody begins to consume until it was decided. `None` where
-    /// this replica does not lead, has paused, or does not know yet who consumes.
+    /// Begins to delete a queue. If the deletion is conditional, no consumer can attach until it is decided. Returns
+    /// `None` if this replica does not lead, is paused, or does not know the consumers yet.
     pub(crate) fn close(&mut self, queue: QueueId, only: Only) -> Option<Closing> {
         let lead = self.lead.as_mut().filter(|lead| !lead.is_paused)?;
         let dispatcher = lead.dispatchers.get(&queue);
@@ -239,15 +241,16 @@ impl ShardState {
                 return None;
             }
         }
-        // Each that leaves the queue there in this term is counted off, and does not say which condition it had.
+        // Every deletion of this term that keeps the queue decrements the count, and does not say which condition it
+        // had.
         if only.if_unused || only.if_empty {
             lead.close(queue);
         }
         Some(Closing::Begun { term: lead.term, messages })
     }
 
-    /// How many messages a queue has, where it is not gone. `None` where this replica cannot tell: it does not lead in this
-    /// term, or it has not heard of the queue, as a leader that was replaced and does not know that yet.
+    /// Returns a queue's message count, or `Some(None)` if it is deleted. Returns `None` if this replica cannot tell:
+    /// it does not lead in `term`, or does not know the queue, like a leader that is unaware of being deposed.
     pub(crate) fn left_in(&self, queue: QueueId, term: u64) -> Option<Option<u64>> {
         self.lead.as_ref().filter(|lead| lead.term == term)?;
         let left = self.machine.queue(queue).map(|_| self.machine.remaining_in(queue));
@@ -262,7 +265,8 @@ impl ShardState {
         self.give_room(queue, |dispatcher| dispatcher.limit(key, prefetch));
     }
 
-    /// Lets go of the room for what was held once, where this replica leads, and of large entries that nobody uses. Once a second.
+    /// Frees the capacity that settled messages have left, if this replica leads, and evicts large unused entries.
+    /// Called once a second.
     pub(crate) fn shrink(&mut self) {
         self.logs.shrink();
         if let Some(lead) = self.lead.as_mut() {
@@ -270,8 +274,9 @@ impl ShardState {
         }
     }
 
-    /// Whether a disk is short of space; told once a second. So long, consumers that give back all they get are served only now
-    /// and then: each return is written and frees nothing, and they would use up the room that is kept for settling.
+    /// Records whether a disk is short of space; called once a second. While it is, consumers that requeue everything
+    /// are throttled: each requeue is written and frees nothing, so they would use up the space reserved for
+    /// settlements.
     pub(crate) fn pace(&mut self, is_short: bool) {
         let Some(lead) = self.lead.as_mut() else { return };
         for queue in lead.pace(is_short) {
@@ -288,16 +293,17 @@ impl ShardState {
         }
     }
 
-    /// These entries of the log were read, for the leader of this term: the first that it asked for, and some that follow. One
-    /// that is nowhere has no bytes.
+    /// Handles a finished read for the leader of `term`: the first entry that it requested, and some that follow. An
+    /// entry that was not found has no bytes.
     pub(crate) fn read(&mut self, term: u64, entries: Vec<(u64, Option<Bytes>)>) {
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) {
             lead.read(self.shard, entries, &self.machine, &*self.act);
         }
     }
 
-    /// Begins to purge a queue, or goes on with these numbers. `None` where this replica does not lead, has paused, or does not
-    /// know yet what consumers hold: what seems to be ready may be with those of a node that it misses.
+    /// Begins to purge a queue, or continues with the range `numbers`. Returns `None` if this replica does not lead, is
+    /// paused, or does not know the unsettled messages yet: consumers of a missing node may hold messages that seem
+    /// ready.
     pub(crate) fn purge(&self, queue: u64, numbers: Option<(u64, u64)>) -> Option<Purge> {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Purge::default()) };
@@ -309,10 +315,10 @@ impl ShardState {
         Some(Purge { next: queue.first().max(from), last: queue.last().min(upto), messages: ready })
     }
 
-    /// What a purge is to remove next. Nobody is handed any of it from now on. `None` where this replica does not lead any
-    /// more, or does not know any more what consumers hold.
+    /// Returns the messages that a purge removes next, which are no longer delivered from now on. Returns `None` if
+    /// this replica no longer leads, or no longer knows the unsettled messages.
     ///
-    /// These messages are named, and not those that stay: of what is held there may be any number.
+    /// It lists the messages to remove, not those that stay, as any number may be unsettled.
     pub(crate) fn purge_next(&mut self, queue: QueueId, purge: &mut Purge) -> Option<Vec<u64>> {
         let lead = self.lead.as_mut().filter(|lead| !lead.may_have_untold_holder(queue))?;
         let Some(stored) = self.machine.queue(queue) else {
@@ -325,8 +331,9 @@ impl ShardState {
         Some(ready)
     }
 
-    /// Counts queues; `None` where this replica does not lead, or does not know yet who consumes and what is held, and where it
-    /// is being decided whether one of them stays. One that has paused decides nothing for any length of time, and counts all.
+    /// Returns the counts of `queues`. Returns `None` if this replica does not lead, does not know the consumers and
+    /// unsettled messages yet, or the deletion of one of the queues is undecided. A paused leader may not decide for
+    /// any length of time, so it counts them all.
     pub(crate) fn count(&self, queues: &[u64]) -> Option<Vec<QueueCounts>> {
         let lead = self.lead.as_ref().filter(|lead| lead.awaited.is_empty())?;
         let is_undecided = |queue: &u64| QueueId::new(*queue).is_some_and(|id| lead.is_undecided(id, &self.machine));
@@ -345,7 +352,7 @@ impl ShardState {
         Some(queues.iter().map(count).collect())
     }
 
-    /// Adds all queues, where this replica leads.
+    /// Adds all queues to `totals`, if this replica leads.
     pub(crate) fn add_to(
         &self,
         totals: &mut QueueTotals,
@@ -373,12 +380,13 @@ impl ShardState {
         }
     }
 
-    /// Nodes whose consumers are attached here, or hold something, or may do so.
+    /// Returns the nodes that have, or may have, attached consumers or unsettled messages.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.lead.iter().flat_map(|lead| lead.nodes.iter().chain(lead.unheard.keys()).copied())
     }
 
-    /// A node is gone, and so are its consumers: gives what they held, and whether that is all. Else this is to be called again.
+    /// Drops the consumers of a node that is gone. Returns their unsettled messages, and whether those are all. If not,
+    /// call this again.
     pub(crate) fn node_gone(&mut self, node: NodeId) -> (Vec<Lost>, bool) {
         let Some(lead) = self.lead.as_mut() else { return (Vec::new(), true) };
         let mut lost = Lost { node, term: lead.term, held: Vec::new() };
@@ -412,8 +420,8 @@ impl ShardState {
         (all, true)
     }
 
-    /// Hands out what is ready in all queues, once all nodes have told what their consumers hold. Returns what none of them has
-    /// of what an earlier leader handed out.
+    /// Delivers the ready messages of all queues, once all nodes have resynced. Returns the messages that an earlier
+    /// leader delivered and no node holds.
     fn dispatch_all(&mut self) -> Vec<Lost> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.awaited.is_empty()) else { return Vec::new() };
         lead.desert_left(self.shard, &self.machine, &*self.act);
@@ -438,7 +446,7 @@ impl ShardState {
         }
     }
 
-    /// Takes another state; gives the one that was there.
+    /// Replaces the state machine, and returns the old one.
     fn replace(&mut self, machine: ShardMachine) -> ShardMachine {
         self.logs.restored();
         std::mem::replace(&mut self.machine, machine)
@@ -462,7 +470,7 @@ impl Machine for ShardState {
             follow_outbound(self.shard, &effects, &*self.act);
             lead.bodies.forget(&effects.freed);
             if self.machine.needs(at.index) {
-                // What an earlier leader wrote may have come over a link.
+                // An earlier leader's entry may have come over a link.
                 let command = if at.term == lead.term { command } else { super::entry_cache::detached(command) };
                 lead.bodies.insert(at.index, command);
             }
@@ -487,7 +495,7 @@ impl Machine for ShardState {
     }
 
     fn compact(&self, index: u64, command: Bytes) -> Bytes {
-        // What cannot be read put nothing into any queue.
+        // An entry that cannot be decoded has put nothing into any queue.
         self.machine.compact(index, command).unwrap_or_default()
     }
 
@@ -504,7 +512,7 @@ impl Machine for ShardState {
         let lock = || state.lock().unwrap_or_else(PoisonError::into_inner);
         let pages = lock().machine.pages();
         let machine = ShardMachine::restore(from, pages).map_err(|error| error.to_string())?;
-        // To let go of what was there may take long as well.
+        // Dropping the old state may take long too.
         let before = lock().replace(machine);
         drop(before);
         Ok(())

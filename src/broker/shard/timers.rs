@@ -1,4 +1,4 @@
-//! When a leader must look at a queue again though nothing happens to it, and the task that waits for that.
+//! Timers that make a leader check an idle queue again, and the task that fires them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,8 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Has a queue looked at within this time. An earlier timer stays, so that a busy queue does not move it with each message.
+    /// Schedules a check of `queue` after at most `within`. An earlier timer stays, so that a busy queue does not move
+    /// it with each message.
     pub(super) fn set(&mut self, queue: QueueId, within: Duration) {
         let at = Instant::now() + within.min(LONGEST);
         if self.by_queue.get(&queue).is_some_and(|known| *known <= at) {

@@ -7,7 +7,7 @@ use std::{
 
 use ferrymq_queue::QueueId;
 
-/// By queue, as they take turns; and by the entry that each waits for, as one read serves all of those.
+/// The waiting queues, indexed by queue, as they take turns, and by awaited entry, as one read serves all its queues.
 #[derive(Default)]
 pub(super) struct Unread {
     by_queue: BTreeMap<QueueId, u64>,
@@ -15,7 +15,7 @@ pub(super) struct Unread {
 }
 
 impl Unread {
-    /// A queue waits for this entry, and for no other.
+    /// Records that `queue` waits for `entry`, in place of any earlier one.
     pub(super) fn insert(&mut self, queue: QueueId, entry: u64) {
         self.remove(queue);
         self.by_queue.insert(queue, entry);

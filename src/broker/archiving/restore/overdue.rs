@@ -4,19 +4,20 @@ use ferrymq_queue::QueueId;
 
 use crate::{archiving::Backups, shard::Replica};
 
-/// Logs of a shard that are named.
+/// How many of a shard's logs the warning lists by name.
 const NAMED: usize = 5;
-/// How the sentence about such messages begins. The catalogue keeps it among the problems of shards, and it is known by this.
+/// The prefix of the warning. The catalogue stores the warning among the shards' problems, where the prefix identifies
+/// it.
 const OVERDUE: &str = "messages are restored that are older than their retention";
 
-/// Whether all that was told of a shard is that it has such messages: it lacks nothing then, and nothing holds it up. What is left
-/// out is told before them.
+/// Whether `told` reports only overdue messages, so that the shard is neither incomplete nor blocked. Omissions are
+/// always reported before them.
 pub(crate) fn is_only_overdue(told: &str) -> bool {
     told.starts_with(OVERDUE)
 }
 
 impl Backups {
-    /// What a shard that was just restored has of such messages, as a sentence; none where it has none.
+    /// Returns a warning about the overdue messages of a shard that was just restored, if it has any.
     pub(super) fn overdue_in(&self, replica: &Replica) -> Option<String> {
         let logs = self.catalogue.read(|catalogue| {
             let queues = catalogue.queues_of_shard(replica.group.id()).into_iter().filter_map(QueueId::new);

@@ -1,4 +1,4 @@
-//! What one attempt to restore a shard leaves to the next.
+//! State kept between attempts to restore a shard.
 
 use ferrymq_archive::Base;
 
@@ -7,20 +7,21 @@ use super::room::Room;
 /// How far the attempts to restore a shard got, since this node was started.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The base that the replica has begun to take.
+    /// The base that the replica has started to load.
     base: Option<Base>,
     /// How many of its parts the replica has, and how many bytes of its state.
     taken: (u32, u64),
     /// The furthest that any attempt got: entries of the log, and before there are any, parts of a base.
     furthest: (u64, u32),
-    /// The catalogue may have a problem that an earlier attempt ended with.
+    /// The catalogue may still list a problem from an earlier attempt.
     has_problem: bool,
-    /// How they wait for cleaning.
+    /// The state of waiting for cleaning.
     pub(super) room: Room,
 }
 
 impl Progress {
-    /// The part of a base that comes next, and where in the state it goes on. A replica takes one base at a time.
+    /// Returns the next part of `base`, and the offset in its state at which to resume. A replica loads one base at a
+    /// time.
     pub(super) fn resume(&mut self, base: &Base) -> (u32, u64) {
         if self.base.as_ref() != Some(base) {
             (self.base, self.taken) = (Some(base.clone()), (0, 0));
@@ -28,36 +29,36 @@ impl Progress {
         self.taken
     }
 
-    /// Whether this is the base that the replica has begun to take.
+    /// Whether `id` is the base that the replica has started to load.
     pub(super) fn has_begun(&self, id: &str) -> bool {
         self.base.as_ref().is_some_and(|base| base.id == id)
     }
 
-    /// The replica has so many parts of the base, and so many bytes of its state.
+    /// Records that the replica has `parts` parts of the base and `bytes` bytes of its state.
     pub(super) fn took(&mut self, parts: u32, bytes: u64) {
         self.taken = (parts, bytes);
     }
 
-    /// The replica may have let go of what it had of the base.
+    /// Records that the replica may have discarded its partial base.
     pub(super) fn forget_base(&mut self) {
         self.base = None;
     }
 
-    /// An attempt has ended, and left the replica with so many entries.
+    /// Records that an attempt ended with `entries` entries in the replica.
     pub(super) fn ended(&mut self, entries: u64, has_problem: bool) {
         self.furthest = self.furthest.max((entries, 0));
         self.has_problem = has_problem;
     }
 
-    /// The replica has so many entries, and so many parts of a base. Whether there is a problem that is over by that: one that
-    /// stays lets no attempt get further than those before it.
+    /// Records that the replica has `entries` entries and `parts` parts of a base. Returns whether that resolves a
+    /// reported problem: a lasting problem lets no attempt get further than the earlier ones.
     pub(super) fn gets_past_problem(&mut self, entries: u64, parts: u32) -> bool {
         let is_further = (entries, parts) > self.furthest;
         self.furthest = self.furthest.max((entries, parts));
         is_further && self.has_problem
     }
 
-    /// The catalogue has no problem of the shard any more.
+    /// Records that the catalogue no longer lists a problem for the shard.
     pub(super) fn problem_is_cleared(&mut self) {
         self.has_problem = false;
     }

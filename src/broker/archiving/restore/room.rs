@@ -1,36 +1,37 @@
-//! A restore waits for room as publishers do, where cleaning makes some.
+//! A restore waits for disk space as publishers do, if cleaning can free some.
 //!
-//! It is faster than cleaning, and would take the last segment, in which that cannot go on. But no consumer is let in: where nothing
-//! is cleaned, only the rest of the log can make room, by what it settles.
+//! A restore is faster than cleaning and would use the last segment, where cleaning cannot continue. But no consumer is
+//! admitted, so if nothing is being cleaned, only the settlements in the rest of the log can free space.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// How often it is looked whether there is room: cleaning takes a turn as often.
+/// How often to check for space. Cleaning runs at the same interval.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long one segment is waited for. In the last one it may not fit until more of it is settled.
+/// How long to wait for one segment to be cleaned. Its data may not fit into the last segment until more of it is
+/// settled.
 const LONGEST_STANDSTILL: Duration = Duration::from_secs(120);
-/// After so many standstills nothing is waited for any more: a long log may have one for each of thousands of segments.
+/// The restore stops waiting after this many stalls. A long log may stall on each of thousands of segments.
 const MOST_STANDSTILLS: u32 = 5;
 
-/// How the restore of a shard waits for cleaning. What is `cleaned` is told by
+/// Makes a shard's restore wait for cleaning. The `cleaned` arguments come from
 /// [`Store::cleaned_for_room`](ferrymq_replication::Store::cleaned_for_room).
 #[derive(Default)]
 pub(super) struct Room {
-    /// The segment that was waited for in vain.
+    /// The last segment whose wait timed out.
     given_up: Option<u64>,
-    /// How many were.
+    /// How many waits have timed out.
     standstills: u32,
 }
 
 impl Room {
-    /// The segment that is to be waited for, if any is.
+    /// Returns the segment to wait for, if any.
     pub(super) fn awaited(&self, cleaned: Option<u64>) -> Option<u64> {
         cleaned.filter(|segment| self.given_up != Some(*segment) && self.standstills < MOST_STANDSTILLS)
     }
 
-    /// Returns when there is room, or cleaning makes none.
+    /// Waits until there is space, or cleaning frees none.
     pub(super) async fn wait(&mut self, cleaned: impl Fn() -> Option<u64>) {
         while let Some(segment) = self.awaited(cleaned()) {
             let since = Instant::now();

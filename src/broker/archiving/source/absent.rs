@@ -1,4 +1,4 @@
-//! The shards that a restore needs, and of which an archive has nothing.
+//! Finds shards that a restore needs but that are absent from an archive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// The shards that a restore to the last moment needs, and of which a cluster's archive has nothing. Only 0 where it has no
-/// catalogue, which says what the others are.
+/// Returns the shards that a restore to the latest state needs but that are absent from `archive`. Returns only shard 0
+/// if the catalogue, which lists the others, is absent.
 ///
 /// # Errors
 ///
@@ -29,7 +29,7 @@ pub async fn absent_shards(archive: &Archive) -> Result<BTreeSet<u32>, SourceErr
             continue;
         }
         match machine.catalogue.heirs.get(&shard).copied() {
-            // Until it has begun, it is made of the one whose place it takes.
+            // Until it has begun, it is restored from the shard that it replaces.
             Some(lost) if has_any_of(archive, lost).await? => {}
             lost => absent.extend([lost.unwrap_or(shard)]),
         }
@@ -37,7 +37,7 @@ pub async fn absent_shards(archive: &Archive) -> Result<BTreeSet<u32>, SourceErr
     Ok(absent)
 }
 
-/// A folder may be there, and be empty.
+/// A folder may exist but be empty.
 async fn has_any_of(archive: &Archive, group: u32) -> Result<bool, ArchiveError> {
     Ok(!read_to_restore(|| archive.bases(group)).await?.is_empty()
         || !read_to_restore(|| archive.log_from(group, 0)).await?.is_empty())

@@ -1,4 +1,4 @@
-//! Whether a restore to the last moment, or to a time, has all that the backups before it have.
+//! Checks that a restore to the latest state, or to a time, includes everything in the backups before it.
 //!
 //! Nothing else in an archive says how far a log goes: a copy that lacks the last parts of one looks like that of an idle shard.
 
@@ -11,25 +11,26 @@ use futures::{StreamExt as _, stream};
 use super::shard::reaches;
 use crate::archiving::{Replay, ReplayError, SourceError, base::is_passing, read_to_restore};
 
-/// Records of backups that are read: hourly ones of more than a year. Those of a schedule have their times in their names.
+/// The maximum number of backup records to read: over a year of hourly backups. Scheduled backups have their time in
+/// their name.
 const MOST_RECORDS: usize = 10_000;
-/// Records that are read at a time.
+/// Records that are read concurrently.
 const AT_A_TIME: usize = 8;
 
 /// How far the shards were archived when backups were completed.
 #[derive(Default)]
 pub(super) struct BackedUp {
-    /// For each shard, also one that has gone since: the last entry that any backup has, and the name of that backup.
+    /// For each shard, even a removed one: the last entry in any backup, and the name of that backup.
     cuts: BTreeMap<u32, (u64, String)>,
-    /// That there may be a backup which has more, in a sentence.
+    /// A warning that a backup with more entries may exist.
     pub(super) unknown: Option<String>,
 }
 
 impl BackedUp {
-    /// Of the backups that ended before what is wanted. To be read before any shard is listed: the other cluster may still run, and
-    /// a backup that it completes later has more than those lists.
+    /// Reads the backups that ended before `upto`. Call this before listing any shard: the source cluster may still
+    /// run, and a backup that it completes later has more than those listings.
     ///
-    /// No restore needs these records, so none is refused for one that the archive does not give.
+    /// A restore does not need these records, so an unreadable one never fails it.
     pub(super) async fn read(archive: &Archive, upto: Upto) -> Self {
         let mut backed_up = Self::default();
         if let Err(error) = backed_up.take_records(archive, upto, MOST_RECORDS).await {
@@ -38,7 +39,8 @@ impl BackedUp {
         backed_up
     }
 
-    /// Takes the records of the `most` backups whose names come last. One that is damaged or refused keeps nobody from the others.
+    /// Reads the records of the `most` backups whose names sort last. A damaged or refused record does not stop the
+    /// others from being read.
     async fn take_records(&mut self, archive: &Archive, upto: Upto, most: usize) -> Result<(), ArchiveError> {
         let names = read_to_restore(|| archive.backups()).await?;
         if names.len() > most {
@@ -61,7 +63,7 @@ impl BackedUp {
                 }
                 // It was removed meanwhile.
                 Err(ArchiveError::Destination(error)) if error.trouble == Trouble::NotFound => {}
-                // Each of the others may be waited for as long.
+                // Each remaining read might wait just as long.
                 Err(error) if is_passing(&error) => return Err(error),
                 Err(error) => self.is_not_known(&error.to_string()),
             }
@@ -75,7 +77,7 @@ impl BackedUp {
         self.unknown.get_or_insert_with(sentence);
     }
 
-    /// Refuses sources that end before a backup does; or, where something may be left out, adds that to `missing`.
+    /// Refuses sources that end before a backup does. With `allow_partial`, reports them in `missing` instead.
     pub(super) async fn compare(
         &self,
         archive: &Archive,
@@ -106,10 +108,11 @@ impl BackedUp {
     }
 }
 
-/// The last entry of a source whose archive ends before this one. None also where something is known to be lost: whoever replays it
-/// names that, and takes it where it is put back.
+/// Returns the last entry of `source` if its archive ends before `cut`. Also returns `None` if something is known to be
+/// lost: the replay reports that, and uses it if it is put back.
 async fn early_end(archive: &Archive, source: &ShardSource, cut: u64) -> Result<Option<u64>, ArchiveError> {
-    // It ends at a gap: that is said, or the time was over before it by the clock of its leader, whenever a backup says it ended.
+    // The source ends at a gap. Either that is reported, or the target time precedes the gap by the leader's clock,
+    // whatever end time a backup records.
     if matches!(source.upto, Upto::Index(_)) {
         return Ok(None);
     }
@@ -119,7 +122,7 @@ async fn early_end(archive: &Archive, source: &ShardSource, cut: u64) -> Result<
         Err(_) => return Ok(None),
     };
     let Some(last) = replay.last().await?.filter(|last| *last < cut) else { return Ok(None) };
-    // By the clock of its leader the time was over before the backup ended: nothing behind that is wanted.
+    // By the leader's clock, the target time passed before the backup ended, so later entries are not wanted.
     if let Upto::Time(time) = source.upto
         && reaches(archive, source.group, replay.firsts(), u64::MAX, time).await?
     {

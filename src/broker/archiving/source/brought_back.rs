@@ -1,4 +1,4 @@
-//! Whether the shards of an archive may be of two histories, as the volumes of its cluster were brought back.
+//! Detects that an archive's shards may belong to two histories, because the cluster's volumes were rolled back.
 
 use ferrymq_archive::{Archive, ArchiveError};
 use ferrymq_catalogue::Upto;
@@ -7,11 +7,11 @@ use futures::{StreamExt as _, stream};
 use super::shard::reaches;
 use crate::archiving::{base::is_passing, read_to_restore};
 
-/// What is to be said of a restore that may lead to a moment after volumes were brought back. A shard that had changed since they
-/// were copied is archived no more, and has a note of that. Any other goes on, also with the acknowledgements of what was passed
-/// on to the first.
+/// Returns a warning if the restore target may lie after a rollback of the volumes. A shard that had changed since they
+/// were copied is no longer archived, and has a note that says so. The others continue, including acknowledgements of
+/// messages forwarded to that shard.
 pub(super) async fn warning(archive: &Archive, upto: Upto) -> Result<Option<String>, ArchiveError> {
-    // Also those that the catalogue has no more: it may be one that went on.
+    // Include shards that the catalogue no longer lists, because it may be one of the groups that continued.
     let groups = read_to_restore(|| archive.groups()).await?;
     let asked =
         stream::iter(groups).map(|group| async move { (group, read_to_restore(|| archive.last_astray(group)).await) });
@@ -21,7 +21,7 @@ pub(super) async fn warning(archive: &Archive, upto: Upto) -> Result<Option<Stri
         let Some(next) = unless_unreadable(note)?.flatten() else { continue };
         if let Upto::Time(time) = upto {
             let firsts = unless_unreadable(read_to_restore(|| archive.log_from(group, 0)).await)?.unwrap_or_default();
-            // The first history still went on then.
+            // The first history was still running at that time.
             if unless_unreadable(reaches(archive, group, &firsts, next, time).await)? == Some(true) {
                 return Ok(None);
             }
@@ -37,7 +37,7 @@ pub(super) async fn warning(archive: &Archive, upto: Upto) -> Result<Option<Stri
     }))
 }
 
-/// What was read; none where it cannot be, now or later. A shard that a restore does not need must not be in its way.
+/// Turns a permanent read error into `None`. A shard that a restore does not need must not block it.
 fn unless_unreadable<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
     match read {
         Err(error) if !is_passing(&error) => {

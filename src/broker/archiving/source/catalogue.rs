@@ -1,4 +1,4 @@
-//! The catalogue that an archive has, replayed in memory.
+//! Replays an archived catalogue in memory.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,23 @@ use crate::{
     metadata::CatalogueMachine,
 };
 
-/// The most bytes of a catalogue's state.
+/// The maximum size of a catalogue's state.
 const MOST_STATE_BYTES: u64 = 1 << 30;
 
 /// A catalogue, as far as it is replayed.
 pub(super) struct Replayed {
     pub(super) machine: CatalogueMachine,
-    /// Which shards took the places of which that were given up, from its base on, as it forgets that once they have begun.
+    /// Every heir since the base, with the given-up shard that it replaced. The catalogue itself forgets an heir once
+    /// it has begun.
     pub(super) heirs: BTreeMap<u32, u32>,
-    /// What it is made of, where more of that may be archived yet, and nothing of its log was left out.
+    /// Its source, if more of that may still be archived and none of its log was omitted.
     pub(super) endless: Option<ShardSource>,
     /// The entry that comes next.
     next: u64,
 }
 
 impl Replayed {
-    /// Goes on up to the end of a source that has the same base.
+    /// Continues the replay to the end of `source`, which must have the same base.
     pub(super) async fn go_on(
         &mut self,
         archive: &Archive,
@@ -57,7 +58,7 @@ impl Replayed {
                     self.next = part.next();
                     apply(&mut self.machine, part, &mut self.heirs)?;
                 }
-                // It may be read the next time.
+                // A retry may succeed.
                 Err(ReplayError::Archive(error)) if !error.is_lost() => return Err(error.into()),
                 Err(error) if allow_partial => {
                     missing
@@ -71,14 +72,14 @@ impl Replayed {
     }
 }
 
-/// The catalogue as it was. What is left out of it is added to `missing`.
+/// Replays the catalogue from `source`, and reports omissions in `missing`.
 pub(super) async fn replay_catalogue(
     archive: &Archive,
     source: &ShardSource,
     allow_partial: bool,
     missing: &mut Vec<String>,
 ) -> Result<Replayed, SourceError> {
-    // Asked first: the time that is wanted may come while the log is read.
+    // Check this first, because the target time may pass while the log is read.
     let may_go_on = is_endless(source.upto, task::time_of_day());
     let (mut machine, _) = CatalogueMachine::new();
     let mut from = source.clone();

@@ -1,4 +1,4 @@
-//! What a backup has of a shard, as the catalogue of a new cluster keeps it.
+//! A shard's part of a backup, in the form that the new cluster's catalogue stores.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,9 @@ use ferrymq_catalogue::{ShardSource, Upto};
 use super::BACKUP;
 use crate::archiving::read_to_restore;
 
-/// What a backup has of a shard. Records are read by position, so the entry of the cut is in no field of its own: an earlier
-/// version takes it for another format of the digest, compares nothing, and takes all entries as a whole.
+/// Converts a backup's cut to a source. Records are decoded by position, so the cut's index goes into the digest
+/// instead of a new field. An earlier version sees an unknown digest format, skips the comparison, and restores all
+/// entries unfiltered.
 pub(super) fn source_of_cut(cut: ShardCut) -> ShardSource {
     let last = cut.last();
     let digest = if last > cut.upto { format!("{}@{}", cut.upto, cut.digest) } else { cut.digest };

@@ -1,4 +1,4 @@
-//! Where the shards end of which all is wanted, or all before a time that has not come yet.
+//! Fixes the shards' end points for a restore to the latest state, or to a future time.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// Whether what is confirmed now would still be wanted.
+/// Whether `upto` includes entries that are confirmed at `now`.
 pub(super) fn is_endless(upto: Upto, now: u64) -> bool {
     match upto {
         Upto::Index(_) => false,
@@ -22,8 +22,9 @@ pub(super) fn is_endless(upto: Upto, now: u64) -> bool {
     }
 }
 
-/// Has these shards and their catalogue end where their archives do now. The catalogue was read before them, maybe minutes ago, and
-/// messages may have been passed on to a queue that was declared since. Returns whether these are still the sources that it needs.
+/// Ends the shards and their catalogue at the current ends of their archives. The catalogue was read first, maybe
+/// minutes ago, and messages may have been forwarded to a queue that was declared since. Returns whether `sources`
+/// still matches the catalogue.
 pub(super) async fn end_together(
     archive: &Archive,
     replayed: &mut Replayed,
@@ -40,25 +41,28 @@ pub(super) async fn end_together(
     Ok(before == shards_of(&replayed.machine.catalogue, sources))
 }
 
-/// What sources are chosen by: for each shard, whose place it is yet to take, and whether it needs a source and has none.
+/// Returns what the choice of sources depends on: for each shard, which shard it has yet to replace, and whether it
+/// lacks a required source.
 fn shards_of(catalogue: &Catalogue, sources: &BTreeMap<u32, ShardSource>) -> Vec<(u32, Option<u32>, bool)> {
     let absent: Vec<u32> = not_archived(catalogue, sources).collect();
     let shards = catalogue.records.shards.keys();
     shards.map(|shard| (*shard, catalogue.heirs.get(shard).copied(), absent.contains(shard))).collect()
 }
 
-/// Has these shards end where their archives do now. The other cluster may still run, and each is restored in its own time: one
-/// that ends later can have the acknowledgement of a message that was passed on to one that ends before it came.
+/// Ends `sources` at the current ends of their archives. The source cluster may still run, and shards are restored at
+/// different times. One that ends later could include the acknowledgement of a forwarded message whose target shard
+/// ends before it arrived.
 ///
-/// One whose end is not known stays as it is: whoever replays it names what is lost, and takes that where it is put back.
-/// So does one that is wanted up to a time that is past: what is archived late of that time still belongs to it.
+/// A source whose end is unknown stays unchanged: the replay reports what is lost, and uses it if it is put back. So
+/// does a source with a past target time, because entries from before that time still count if they are archived late.
 async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -> Result<(), ArchiveError> {
     let (mut endless, now) = (sources.clone(), task::time_of_day());
     endless.retain(|_, source| is_endless(source.upto, now));
     let opened =
         stream::iter(endless).map(|(shard, source)| async move { (shard, Replay::open(archive, &source).await) });
     let opened: Vec<_> = opened.buffer_unordered(4).collect().await;
-    // That took as long as the logs are. What came meanwhile is little, and is listed for all of them at once.
+    // Opening took time proportional to the logs. Few parts arrived meanwhile, and they are listed for all shards at
+    // once.
     let mut lists = Vec::new();
     for (shard, replay) in opened {
         match replay {
@@ -70,8 +74,8 @@ async fn fix_ends(archive: &Archive, sources: &mut BTreeMap<u32, ShardSource>) -
     let mut ended = Vec::new();
     for (shard, replay) in try_join_all(lists).await? {
         let Some(source) = sources.get(&shard) else { continue };
-        // The time has come meanwhile, or by the clocks of the other cluster. So it has for all shards: one whose archive is behind
-        // would else end before this one.
+        // The target time has passed by now, or by the source cluster's clocks. Treat it as past for all shards, or one
+        // with a lagging archive would end before this one.
         if let Upto::Time(time) = source.upto
             && reaches(archive, source.group, replay.firsts(), u64::MAX, time).await?
         {

@@ -1,4 +1,4 @@
-//! Which folder a cluster is restored from, where several have had its name.
+//! Chooses the folder to restore from, if several clusters have had the same name.
 
 use ferrymq_archive::{Archive, ArchiveError, ClusterRecord};
 
@@ -13,10 +13,10 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// By how many milliseconds the clocks of two clusters may differ.
+/// The tolerated clock skew between two clusters, in milliseconds.
 const CLOCKS_APART: u64 = 10_000;
 
-/// Finds what makes a cluster as it was: in the folder that is named, or in the last of those in it that have that.
+/// Finds the sources for a restore, in the named folder or in its newest subfolder that has `target`.
 pub(crate) async fn find_in(
     opener: &ArchiveOpener,
     target: &RestoreTarget,
@@ -36,7 +36,8 @@ pub(crate) async fn find_in(
         let archive = named.of(&folder);
         let record = read_to_restore(|| archive.cluster_record()).await;
         let lacks_record = record.as_ref().is_err_and(ArchiveError::is_lost);
-        // A cluster may leave a folder before it begins to archive, as where a `Backup` is deleted while it is restored.
+        // A cluster may create a folder before it starts archiving, for example if a `Backup` is deleted during its
+        // restore.
         if lacks_record && read_to_restore(|| archive.groups()).await?.is_empty() {
             continue;
         }
@@ -53,7 +54,8 @@ pub(crate) async fn find_in(
             true => Err(SourceError::Later(archive.cluster().to_owned())),
             false => find(archive, target, allow_partial).await,
         };
-        // Each shard is archived by its own leader, and the catalogue's may be the last that gets to it, or to its formation.
+        // Each shard is archived by its own leader. The catalogue's leader may be the last to start, or to archive the
+        // formation.
         if !begins_later
             && matches!(found, Err(SourceError::Nothing(_) | SourceError::Later(_)))
             && read_to_restore(|| archive.groups()).await?.iter().any(|group| *group != CATALOGUE_GROUP)
@@ -71,7 +73,7 @@ pub(crate) async fn find_in(
             }
             found => found?,
         };
-        // Who names a backup has chosen.
+        // Naming a backup is an explicit choice.
         if !matches!(target, RestoreTarget::Backup(_)) {
             for (of_earlier, earlier) in archives.iter().skip(tried + 1) {
                 if may_lack(&found, (record, archive), (of_earlier, earlier)).await? {
@@ -90,7 +92,8 @@ pub(crate) async fn find_in(
     Err(why)
 }
 
-/// Refuses the name of a backup that several folders have: a `Backup` that is applied again with a new cluster is made again.
+/// Refuses a backup name that exists in several folders. A `Backup` that is applied again with a new cluster is made
+/// again.
 async fn refuse_namesakes(archives: &[(ClusterRecord, Archive)], name: &str) -> Result<(), SourceError> {
     let mut folders = Vec::new();
     for (_, archive) in archives {
@@ -104,7 +107,7 @@ async fn refuse_namesakes(archives: &[(ClusterRecord, Archive)], name: &str) -> 
     }
 }
 
-/// Whether what was found in a folder may lack something that an earlier one has of the same cluster:
+/// Whether `found` may lack data that is in an earlier folder of the same cluster:
 /// docs/decisions/0032-a-restore-does-not-choose-between-histories.md.
 async fn may_lack(
     found: &Found,
@@ -112,7 +115,7 @@ async fn may_lack(
     (of_earlier, earlier): (&ClusterRecord, &Archive),
 ) -> Result<bool, ArchiveError> {
     if of_later.cluster_id != of_earlier.cluster_id {
-        // One that was recovered has other shards, which began with what was left.
+        // A recovered cluster has different shards, which started from the surviving data.
         return Ok(formed_as(&of_later.cluster_id) == formed_as(&of_earlier.cluster_id));
     }
     let mut groups = vec![CATALOGUE_GROUP];
@@ -125,7 +128,8 @@ async fn may_lack(
     Ok(false)
 }
 
-/// Whether a cluster went on after the last command of one that began later. Then both were there at any time that the later one has.
+/// Whether the `earlier` cluster kept running after the last command of the `later` one. Then both existed at every
+/// time that the later one covers.
 async fn outlived(earlier: &Archive, (of_later, later): (&ClusterRecord, &Archive)) -> Result<bool, ArchiveError> {
     let until = last_command_at(earlier).await?.saturating_sub(CLOCKS_APART);
     Ok(until > of_later.began_at && until > last_command_at(later).await?)

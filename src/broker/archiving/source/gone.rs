@@ -1,7 +1,7 @@
-//! Shards that went after the time that is restored to, and whose archives may end before it.
+//! Finds shards that were removed after the target time, and whose archives may end before it.
 //!
-//! Only a shard's own leader archives it, or notes a gap. What was not archived when the shard went never is, and its archive looks
-//! like that of an idle one. That of a shard which stays catches up, or gets a gap.
+//! Only a shard's own leader archives it or notes a gap. Entries that were unarchived at its removal are never
+//! archived, and its archive looks like an idle shard's. The archive of a surviving shard catches up, or gets a gap.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +17,16 @@ use crate::{
     metadata::CATALOGUE_GROUP,
 };
 
-/// The shards with queues that are replayed up to a time. Where one ends at an index, or is made of another one, it is known or
-/// said what it lacks.
+/// Returns the shards with queues that are replayed up to a time. If a shard ends at an index or is restored from
+/// another shard, what it lacks is already known or reported.
 pub(super) fn wanted_up_to_a_time(catalogue: &Catalogue, sources: &BTreeMap<u32, ShardSource>) -> BTreeSet<u32> {
     let own = sources.iter().filter(|(shard, source)| source.group == **shard && matches!(source.upto, Upto::Time(_)));
     own.map(|(shard, _)| *shard).filter(|shard| !catalogue.queues_of_shard(*shard).is_empty()).collect()
 }
 
-/// A sentence for each of these shards that went later, and of which nothing shows that it was archived up to this time.
+/// Returns a warning for each of `shards` that was removed later, unless it is known to be archived up to `time`.
 ///
-/// Nothing that came after a time keeps a restore from it: neither what a newer version wrote, nor what the archive does not give.
+/// Nothing after `time` may block a restore to it: neither data from a newer version, nor data that cannot be read.
 pub(super) async fn gone_early(archive: &Archive, shards: BTreeSet<u32>, time: u64) -> Vec<String> {
     let sentence = |shard: u32| {
         format!(
@@ -50,7 +50,7 @@ async fn find_gone_early(archive: &Archive, shards: BTreeSet<u32>, time: u64) ->
     if shards.is_empty() {
         return Ok(shards);
     }
-    // A backup has all shards that there are, so the catalogue is replayed only where there is no later one.
+    // A backup lists all existing shards, so the catalogue is replayed only if there is no later backup.
     let backed_up = backed_up_since(archive, time).await?;
     let gone = if backed_up.is_empty() { gone_in_the_end(archive, shards).await? } else { &shards - &backed_up };
     let mut early = BTreeSet::new();
@@ -63,9 +63,9 @@ async fn find_gone_early(archive: &Archive, shards: BTreeSet<u32>, time: u64) ->
     Ok(early)
 }
 
-/// Those of these shards that the last catalogue in the archive has no more.
+/// Returns the `shards` that are gone from the latest archived catalogue.
 async fn gone_in_the_end(archive: &Archive, mut shards: BTreeSet<u32>) -> Result<BTreeSet<u32>, SourceError> {
-    // Nothing of this one is restored, so nobody misses what it lacks.
+    // This catalogue is not restored, so its omissions do not matter.
     let mut lacks = Vec::new();
     let last = source(archive, CATALOGUE_GROUP, Upto::Latest).await;
     let Some(last) = or_unfinished(last, Upto::Latest, true, &mut lacks)? else { return Ok(BTreeSet::new()) };
@@ -74,7 +74,8 @@ async fn gone_in_the_end(archive: &Archive, mut shards: BTreeSet<u32>) -> Result
     Ok(shards)
 }
 
-/// The shards of the backups that were begun at this time or later. Those waited until the logs were archived.
+/// Returns the shards of the backups that started at or after `time`. Those backups waited until the logs were
+/// archived.
 async fn backed_up_since(archive: &Archive, time: u64) -> Result<BTreeSet<u32>, ArchiveError> {
     let mut shards = BTreeSet::new();
     for name in read_to_restore(|| archive.backups()).await? {

@@ -1,4 +1,4 @@
-//! What a shard is made of that is in the place of one that was given up.
+//! Finds the restore source of a shard that replaced one that was given up.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use crate::archiving::SourceError;
 /// A shard that has taken the place of one that was given up.
 pub(super) struct Heir {
     pub(super) shard: u32,
-    /// Those that had its queues before it, the last one first: each was given up.
+    /// The shards that held its queues before, latest first. Each was given up.
     before: Vec<u32>,
-    /// One that the catalogue still names: no shard has begun in its place.
+    /// The predecessor that the catalogue still lists, because no shard has begun in its place.
     begins_with: Option<u32>,
     has_queues: bool,
 }
 
 impl Heir {
-    /// Those among the shards of a catalogue. `ever` has all that its `heirs` had at some time.
+    /// Returns the heirs among the shards of `catalogue`. `ever` holds every entry that its `heirs` ever had.
     pub(super) fn all(catalogue: &Catalogue, ever: &BTreeMap<u32, u32>) -> Vec<Self> {
-        // What is read from an archive may lead in a circle.
+        // Data from an archive may contain a cycle.
         let lost = |heir: &u32| ever.get(heir).copied().filter(|lost| lost < heir);
         let heir = |shard: &u32| Self {
             shard: *shard,
@@ -32,8 +32,8 @@ impl Heir {
         ever.keys().filter(|shard| catalogue.records.shards.contains_key(*shard)).map(heir).collect()
     }
 
-    /// What it is made of. Until its first base, what its queues have is archived only as that of a shard before it. That is
-    /// added to `missing`; and where it may have got more since, it is taken only where something may be left out.
+    /// Returns the heir's source. Until its first base, its queues are archived only under a predecessor. Using that is
+    /// reported in `missing`, and requires `allow_partial` if the heir may have received more since.
     pub(super) async fn source(
         &self,
         archive: &Archive,
@@ -53,11 +53,12 @@ impl Heir {
             let found = match or_unfinished(source(archive, lost, upto).await, upto, allow_partial, missing) {
                 Ok(Some(found)) => found,
                 Ok(None) => continue,
-                // Not so for the one that had the queues at that moment: another time gives their messages, and that is to be said.
+                // Do not skip the shard that held the queues at that moment: another target time would restore their
+                // messages, and the user must learn that.
                 Err(SourceError::NoBase { .. } | SourceError::Gap { .. }) if self.begins_with != Some(lost) => continue,
                 Err(error) => return Err(error),
             };
-            // One that is archived later had a leader, and that confirms before the catalogue hears of it.
+            // An heir that is archived later had a leader, which confirms messages before the catalogue learns of it.
             let may_have_more = own.is_err() || self.begins_with != Some(lost);
             if may_have_more && !allow_partial {
                 return Err(SourceError::GivenUp { group, lost });

@@ -1,17 +1,17 @@
-//! Whether an archive goes on with all that an earlier one of the same cluster has, and until when it goes.
+//! Checks whether an archive continues an earlier archive of the same cluster, and which time it reaches.
 
 use ferrymq_archive::{Archive, ArchiveError, Base, LogPart};
 use futures::{StreamExt as _, stream};
 
 use crate::archiving::{base::is_passing, read_to_restore, reading::unless_lost};
 
-/// What tells one history of a shard from another, at an entry.
+/// Identifies a shard's history at one entry.
 #[derive(Clone, Copy)]
 struct Mark {
     index: u64,
     term: u64,
-    /// Index and time of the last command up to there, where that is at hand: terms come again where volumes were brought
-    /// back, and times do not.
+    /// Index and time of the last command up to that entry, if available. Terms repeat after volumes are rolled back,
+    /// but times do not.
     last_command: Option<(u64, u64)>,
 }
 
@@ -20,7 +20,7 @@ impl Mark {
         Self { index: base.index, term: base.term, last_command: base.last_command }
     }
 
-    /// None where the part has no such entry.
+    /// Returns `None` if `part` does not contain `index`.
     fn of_part(part: &LogPart, index: u64) -> Option<Self> {
         let entries = part.entries.get(..=usize::try_from(index.checked_sub(part.first)?).ok()?)?;
         let command = entries.iter().enumerate().rfind(|(_, entry)| entry.command.is_some());
@@ -28,7 +28,7 @@ impl Mark {
         Some(Self { index, term: entries.last()?.term, last_command })
     }
 
-    /// Whether one log may have both; this one is at the same entry, or behind it.
+    /// Whether both marks can belong to one log. `self` must be at or after `earlier`.
     fn may_follow(self, earlier: Self) -> bool {
         let by_term = if self.index == earlier.index { self.term == earlier.term } else { self.term >= earlier.term };
         let commands = self.last_command.zip(earlier.last_command);
@@ -36,13 +36,13 @@ impl Mark {
     }
 }
 
-/// Whether `later` has a shard as far as `earlier` has it, and nothing says that it has another history.
+/// Whether `later` covers a shard as far as `earlier` does, with no sign of a different history.
 pub(super) async fn goes_on(later: &Archive, earlier: &Archive, group: u32) -> Result<bool, ArchiveError> {
     let Some(end) = end_of(earlier, group).await? else { return Ok(true) };
     Ok(at_or_behind(later, group, end.index).await?.is_some_and(|mark| mark.may_follow(end)))
 }
 
-/// The time of the last command that can be read, in any shard; 0 where there is none.
+/// Returns the time of the last readable command in any shard, or 0 if there is none.
 pub(super) async fn last_command_at(archive: &Archive) -> Result<u64, ArchiveError> {
     let groups = unless_lost(read_to_restore(|| archive.groups()).await)?.unwrap_or_default();
     let asked = stream::iter(groups).map(|group| async move { last_command_of(archive, group).await });
@@ -52,7 +52,7 @@ pub(super) async fn last_command_at(archive: &Archive) -> Result<u64, ArchiveErr
         match answer {
             Ok(time) => latest = latest.max(time),
             Err(error) if is_passing(&error) => return Err(error),
-            // An old folder may be in cold storage, and must not be in the way of all that came after it.
+            // An old folder may be in cold storage, and must not block restores from all later ones.
             Err(error) => tracing::warn!(%error, "it is not known until when a shard of an archive goes"),
         }
     }
@@ -97,7 +97,7 @@ async fn end_of(archive: &Archive, group: u32) -> Result<Option<Mark>, ArchiveEr
     Ok(of_base)
 }
 
-/// This entry of the log; where the log has it not, the first base that has it in its state.
+/// Returns the mark of log entry `index` or, if the log lacks it, of the first base whose state includes it.
 async fn at_or_behind(archive: &Archive, group: u32, index: u64) -> Result<Option<Mark>, ArchiveError> {
     let first = read_to_restore(|| archive.log_from(group, 0)).await?.into_iter().rfind(|first| *first <= index);
     if let Some(first) = first

@@ -1,4 +1,4 @@
-//! What is told of other folders of the name that a cluster is restored by. Nothing here keeps a restore from going on: only a
+//! Warnings about other folders under the cluster name being restored. They never block a restore, because only a
 //! person knows which folder is meant.
 
 use std::time::Duration;
@@ -13,28 +13,28 @@ use crate::{
     identity::formed_as,
 };
 
-/// How long later folders are looked at. Credentials may be good only for the one that is named.
+/// Timeout for inspecting later folders. The credentials may be valid only for the named folder.
 const LOOK_WITHIN: Duration = Duration::from_secs(5);
 /// The most folders that one sentence names. Each rehearsal under that name may have left one.
 const MOST_NAMED: usize = 5;
-/// How the sentences begin. The catalogue keeps them among what is missing, and they are known by this.
+/// Prefixes of the warnings. The catalogue stores the warnings in `missing`, where the prefixes identify them.
 const EARLIER: &str = "an earlier cluster of that name may have more";
 const LATER: &str = "a later cluster of that name is passed over";
 
 type Folder = (ClusterRecord, Archive);
 
-/// Adds what is to be told where a folder was named.
+/// Adds the warnings for an explicitly named folder.
 pub(super) async fn tell_of_named(found: &mut Found, named: &Archive) {
     let sentence = if_known(later_than(named)).await;
     tell(found, sentence);
 }
 
-/// Adds what is to be told where one of these folders was taken, of which the newest is the first.
+/// Adds the warnings for having chosen index `taken` of `folders`, which are sorted newest first.
 pub(super) async fn tell_of_taken(found: &mut Found, target: &RestoreTarget, folders: &[Folder], taken: usize) {
     let Some((later, [own, earlier @ ..])) = folders.split_at_checked(taken) else { return };
-    // Who names a backup has chosen.
+    // Naming a backup is an explicit choice.
     if !matches!(target, RestoreTarget::Backup(_)) {
-        // One that was found on its volumes began with the first of its folders.
+        // A cluster that resumed from its volumes began with the first of its folders.
         let first = earlier.iter().rposition(|other| is_same_cluster(own, other));
         let (since, before) = earlier.split_at(first.map_or(0, |first| first + 1));
         let sentences = match &found.made_of {
@@ -56,7 +56,7 @@ fn is_same_cluster((one, _): &Folder, (other, _): &Folder) -> bool {
 fn tell(found: &mut Found, sentences: impl IntoIterator<Item = String>) {
     for (place, sentence) in sentences.into_iter().enumerate() {
         tracing::warn!("{sentence}");
-        // A status has only the first few.
+        // A status shows only the first few.
         found.restoration.missing.insert(place, sentence);
     }
 }
@@ -71,9 +71,9 @@ async fn if_known(look: impl Future<Output = Result<Option<String>, ArchiveError
     None
 }
 
-/// Tells of the newest folder beside one that is named, where that is a later one.
+/// Returns a warning about the newest sibling folder of `named`, if that is newer.
 async fn later_than(named: &Archive) -> Result<Option<String>, ArchiveError> {
-    // Only `namespace/name/uid` is among others of its name.
+    // Only a `namespace/name/uid` folder has siblings under the same name.
     let Some((name, _)) = named.cluster().rsplit_once('/').filter(|(name, _)| name.contains('/')) else {
         return Ok(None);
     };
@@ -81,7 +81,7 @@ async fn later_than(named: &Archive) -> Result<Option<String>, ArchiveError> {
     let mut later: Vec<Folder> = Vec::new();
     for folder in named.destination().folders(name).await? {
         let archive = named.of(&folder);
-        // It may have none yet, or another key.
+        // The folder may have no record yet, or use another key.
         if let Ok(record) = archive.cluster_record().await
             && record.began_at > began_at
         {
@@ -101,7 +101,7 @@ async fn passed_over(later: &[Folder]) -> Result<Option<String>, ArchiveError> {
     )))
 }
 
-/// Tells of an earlier cluster, where this one was made of nothing.
+/// Returns a warning about an earlier cluster, for a cluster that started empty.
 async fn began_empty(archive: &Archive, before: &[Folder]) -> Option<String> {
     for (_, other) in before {
         if let Some(other) = name_unless_empty(other).await {
@@ -111,8 +111,8 @@ async fn began_empty(archive: &Archive, before: &[Folder]) -> Option<String> {
     None
 }
 
-/// Tells of other clusters that have had the name since this one's first folder. Not only of the last: that may be a mistake, and
-/// the one before it may have served for weeks.
+/// Returns a warning about other clusters that have used the name since this one's first folder. The last alone is not
+/// enough: it may be a mistake, and the one before it may have served for weeks.
 async fn came_between(own: &Folder, since: &[Folder]) -> Option<String> {
     let mut others = Vec::new();
     for other in since {
@@ -124,8 +124,8 @@ async fn came_between(own: &Folder, since: &[Folder]) -> Option<String> {
     (!others.is_empty()).then(|| earlier_has_more(&own.1, how, &others.join(" or ")))
 }
 
-/// What a sentence calls an earlier folder; none where that has no shards, as after a restore that never got to its end. One that
-/// cannot be listed is named too: nothing else would tell of what it has.
+/// Returns an earlier folder's name for a warning, or `None` if it has no shards, as after an unfinished restore. A
+/// folder that cannot be listed is named too, because nothing else would point to its data.
 async fn name_unless_empty(archive: &Archive) -> Option<String> {
     let folder = archive.cluster();
     match read_to_restore(|| archive.groups()).await {
@@ -137,9 +137,9 @@ async fn name_unless_empty(archive: &Archive) -> Option<String> {
     }
 }
 
-/// Tells of an earlier cluster, where this one was made of less than all of that.
+/// Returns warnings about an earlier cluster, if this one was restored from only part of it.
 fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]) -> Vec<String> {
-    // Who tries again with a source of another name does not come to this folder.
+    // A retry with a source of another name does not reach this folder.
     if !earlier.iter().any(|(_, other)| other.cluster() == made_of.cluster) {
         return Vec::new();
     }
@@ -149,7 +149,7 @@ fn restored_in_part(archive: &Archive, made_of: &Restoration, earlier: &[Folder]
     } else if made_of.what != ALL_THAT_IS_ARCHIVED {
         format!("was itself made only of {} in", made_of.what)
     } else {
-        // It has all of a folder that lacked something.
+        // It was fully restored, but from a folder that lacked something.
         return made_of.missing.iter().filter(|told| told.starts_with(EARLIER)).cloned().collect();
     };
     vec![earlier_has_more(archive, &how, &made_of.cluster)]

@@ -1,40 +1,40 @@
-//! The base that a shard begins with, and where its log is to end.
+//! Chooses the base from which a shard is restored, and where its log ends.
 
 use ferrymq_archive::{Archive, ArchiveError, Base, Entry, Gap};
 use ferrymq_catalogue::{ShardSource, Upto};
 
 use crate::archiving::{SourceError, read_to_restore, reading::unless_lost};
 
-/// What a shard is made of; none where the archive has nothing of it.
+/// Returns the source from which to restore a shard, or `None` if the archive has nothing of it.
 pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<Option<ShardSource>, SourceError> {
     let firsts = read_to_restore(|| archive.log_from(group, 0)).await?;
     let is_later = |entry: &Entry| matches!(upto, Upto::Time(time) if entry.command.is_some() && entry.time >= time);
     // Where the log ends, and whether a replay gets there.
     let (log_ends, runs_out) = match firsts.last() {
         Some(first) => match read_to_restore(|| archive.log_part(group, *first)).await {
-            // Whoever replays it names it, and goes on without it where that is wanted.
+            // The replay reports the lost part, and omits it in a partial restore.
             Err(error) if error.is_lost() => (*first, false),
             part => part.map(|part| (part.next(), !part.entries.iter().any(is_later)))?,
         },
         None => (0, true),
     };
     let bases = read_to_restore(|| archive.bases(group)).await?;
-    // The log behind a base ends there, or where the first gap behind it begins.
+    // The log after a base ends at `log_ends`, or at the first gap after that base.
     let (mut gap, mut ends) = (None, log_ends);
-    // Whether a base was read so far, and not only stand-ins; and whether none ends that gap.
+    // Whether a real base has been read, not only stand-ins; and whether no base closes `gap`.
     let (mut has_base, mut is_open) = (false, false);
     // The last base that is lost, and its index.
     let mut lost: Option<(&String, u64)> = None;
-    // Where only that one has the entries from `next` on, whoever restores names it, and goes on without it where that is wanted.
+    // If only the lost base has the entries from `next` on, the restore reports it, and omits it if partial.
     let missed = |lost: Option<(&String, u64)>, next: u64| {
         let (id, _) = lost.filter(|(_, index)| runs_out && *index >= next)?;
         Some(id.clone())
     };
-    // Where nothing serves: the last lost base that might, and the last one that would with its log.
+    // In case no base is usable: the last lost base that might be, and the last base that only lacks its log.
     let (mut might_serve, mut unfinished): (Option<&String>, Option<&String>) = (None, None);
     for id in bases.iter().rev() {
         let base = match read_to_restore(|| archive.base(group, id)).await {
-            // The one before it serves as well, where the log goes as far.
+            // The previous base works too, if the log reaches far enough.
             Err(error) if error.is_lost() => {
                 lost = lost.or_else(|| Some((id, Base::index_in(id).parse().ok()?)));
                 might_serve = might_serve.or(Some(id));
@@ -43,9 +43,9 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
             base => base?,
         };
         if base.is_stand_in() {
-            // What was behind its gap can be had with the base that is lost: it is left out only where that is wanted.
+            // The data after its gap can be restored with the lost base, so it is omitted only on request.
             let lacks_its_base = upto == Upto::Latest && lost.is_some() && !has_base;
-            // Or it came late, and the next leader had the log.
+            // Or the stand-in arrived late, and the next leader still had the log.
             if lacks_its_base || has_entry(archive, group, &firsts, base.index).await? {
                 continue;
             }
@@ -53,7 +53,7 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
             has_base = true;
         }
         if !serves(&base, upto) {
-            // Those behind it are later still.
+            // The bases after this one are even later.
             might_serve = None;
         } else if base.is_whole(ends) {
             let missed = missed(lost.filter(|_| gap.is_none()), log_ends.max(base.index.saturating_add(1)));
@@ -73,11 +73,12 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
             with_end(archive, &firsts, log_ends, (gap, is_open), source).await.map(Some)
         }
         (None, ..) if bases.is_empty() => Ok(None),
-        // No source begins with it: once it is put back, it may turn out to be of a later time.
+        // Do not use it as a source: once it is put back, it may turn out to be later than the target.
         (_, Some(id), _) => {
             Err(SourceError::LostBase { group, name: archive.name_of_base(group, id), instead: unfinished.cloned() })
         }
-        // It had nothing then, or what it had is not kept any more: whoever asks for a time is not to get less than there was.
+        // The shard was empty then, or its data is no longer kept. A restore to a time must not return less than there
+        // was.
         (_, None, Upto::Time(_)) => Err(SourceError::NoBase { group, reason: "it begins after that time".to_owned() }),
         _ => Err(match unfinished {
             Some(base) => SourceError::Unfinished { group, base: base.clone() },
@@ -86,15 +87,15 @@ pub(super) async fn source(archive: &Archive, group: u32, upto: Upto) -> Result<
     }
 }
 
-/// Whether an entry can be read in the parts of a log that begin with these.
+/// Whether entry `index` can be read from the log parts that start at `firsts`.
 async fn has_entry(archive: &Archive, group: u32, firsts: &[u64], index: u64) -> Result<bool, ArchiveError> {
     let Some(first) = firsts.iter().copied().rfind(|first| *first <= index) else { return Ok(false) };
     let part = unless_lost(read_to_restore(|| archive.log_part(group, first)).await)?;
     Ok(part.is_some_and(|part| part.next() > index))
 }
 
-/// What was found of a shard; or, where something may be left out, a base that lacks its log, what there is without one that is
-/// lost, or what is before a gap that no base ends. That is added to `missing`.
+/// Returns `found`. With `allow_partial`, falls back to a base that lacks its log, to what remains without a lost base,
+/// or to the data before a gap that no base closes, and adds the reason to `missing`.
 pub(super) fn or_unfinished(
     found: Result<Option<ShardSource>, SourceError>,
     upto: Upto,
@@ -118,7 +119,7 @@ pub(super) fn or_unfinished(
     }
 }
 
-/// A source that ends before the first gap behind its base: the one that a later base tells of, or else one that is only noted.
+/// Ends `source` before the first gap after its base: one that a later base records, or else one that only has a note.
 async fn with_end(
     archive: &Archive,
     firsts: &[u64],
@@ -130,7 +131,7 @@ async fn with_end(
     let index = source.base.as_deref().and_then(|id| Base::index_in(id).parse::<u64>().ok());
     let behind_base = index.map_or(0, |index| index.saturating_add(1));
     if let Some(gap) = gap {
-        // A backup's base may lie in it, also where it begins with the log.
+        // A backup's base may lie inside the gap, even if the gap starts at the beginning of the log.
         let gap = Gap { from: gap.from.max(behind_base), ..gap };
         let upto = before_gap(archive, group, firsts, gap, source.upto).await;
         if is_open && matches!(upto, Err(SourceError::Gap { .. })) {
@@ -139,22 +140,23 @@ async fn with_end(
         return Ok(ShardSource { upto: upto?, ..source });
     }
     let next = log_ends.max(behind_base);
-    // The last part is lost: whoever replays it names it.
+    // The last part is lost, which the replay reports.
     if firsts.last().is_some_and(|first| *first >= next) {
         return Ok(source);
     }
     let Some(note) = read_to_restore(|| archive.open_gap(group, next)).await? else { return Ok(source) };
     let last = next.saturating_sub(1);
     if let Upto::Time(time) = source.upto {
-        // Whatever the note says: the log may have gone on since, and who wrote it may not have known until when that goes.
+        // Check regardless of the note: the log may have continued since, and the note's writer may not have known
+        // which time the log reaches.
         if reaches(archive, group, firsts, next, time).await? {
             return Ok(source);
         }
         if time > note.gap.complete_until {
             return Err(SourceError::OpenGap { group, base: source.base, last });
         }
-        // The log ends before the gap begins, as in a copy that is behind: the note says nothing of that end, and a backup may.
-        // No entry up to the gap will do for an end: those that come yet may be of a later time.
+        // The log ends before the gap starts, as in a lagging copy. The note says nothing about that end, but a backup
+        // may. No index up to the gap is a valid end, because the entries still to arrive may be later than the target.
         if next < note.gap.from {
             return Ok(source);
         }
@@ -162,13 +164,13 @@ async fn with_end(
     Ok(ShardSource { upto: Upto::Index(last), ..source })
 }
 
-/// Where the log is to end that has a gap behind it. That a time is over before the gap begins has to be known: where the log
-/// ends in between, nobody knows what there was then.
+/// Returns where to end a log that is followed by `gap`. A target time must be known to precede the gap. Otherwise the
+/// state at that time is unknown.
 async fn before_gap(archive: &Archive, group: u32, firsts: &[u64], gap: Gap, upto: Upto) -> Result<Upto, SourceError> {
-    // Nothing came between the last entry that is wanted and the gap, or nobody asks for a time.
+    // This applies if nothing came between the last wanted entry and the gap, or if the target is not a time.
     let all_before = gap.from.checked_sub(1).map_or(upto, Upto::Index);
     let Upto::Time(time) = upto else { return Ok(all_before) };
-    // Whatever the base says: a leader that began with the gap may not have known until when the log goes.
+    // Check regardless of the base: a leader that started with the gap may not have known which time the log reaches.
     if reaches(archive, group, firsts, gap.from, time).await? {
         return Ok(upto);
     }
@@ -178,7 +180,7 @@ async fn before_gap(archive: &Archive, group: u32, firsts: &[u64], gap: Gap, upt
     Ok(all_before)
 }
 
-/// Whether the parts that begin before an entry have a command of this time, or of a later one.
+/// Whether the parts that start before entry `before` contain a command at or after `time`.
 pub(super) async fn reaches(
     archive: &Archive,
     group: u32,
@@ -188,7 +190,7 @@ pub(super) async fn reaches(
 ) -> Result<bool, ArchiveError> {
     // Only commands have a time, and a part may have none, as after an election in an idle shard.
     for first in firsts.iter().rev().filter(|first| **first < before) {
-        // No replay gets past one that is lost: one that needs it names it.
+        // No replay gets past a lost part, and one that needs it reports it.
         let Some(part) = unless_lost(read_to_restore(|| archive.log_part(group, *first)).await)? else { continue };
         let commands = part.entries.iter().filter(|entry| entry.command.is_some());
         if let Some(latest) = commands.map(|entry| entry.time).max() {
@@ -198,7 +200,8 @@ pub(super) async fn reaches(
     Ok(false)
 }
 
-/// What to begin with where the base of a source is lost: the one before it, with more of the log. None where there is only that.
+/// Returns the previous base, to use with more log if the base of `source` is lost. Returns `None` if there is only the
+/// log.
 pub(crate) async fn base_before(archive: &Archive, source: &ShardSource) -> Result<Option<String>, ArchiveError> {
     let mut earlier = read_to_restore(|| archive.bases(source.group)).await?;
     earlier.retain(|id| source.base.as_ref().is_some_and(|lost| id < lost));
@@ -215,13 +218,14 @@ pub(crate) async fn base_before(archive: &Archive, source: &ShardSource) -> Resu
             _ => {}
         }
     }
-    // It is more than nothing.
+    // An incomplete base is better than nothing.
     let is_all =
         not_whole.is_some() && read_to_restore(|| archive.log_from(source.group, 0)).await?.first() != Some(&0);
     Ok(not_whole.filter(|_| is_all))
 }
 
-/// Whether the log goes on behind a base until that is whole. It is read for that: where a gap begins, a lost base would say.
+/// Whether the log after `base` reaches far enough to complete it. Reads the log, because the base that records a gap
+/// may be lost.
 async fn has_its_log(archive: &Archive, base: &Base) -> Result<bool, ArchiveError> {
     let mut ends = base.index.saturating_add(1);
     for first in read_to_restore(|| archive.log_from(base.group, base.log_from)).await? {

@@ -1,9 +1,9 @@
-//! Messages that come later, as there was no memory for them.
+//! Deliveries that are deferred for lack of memory.
 //!
-//! A consumer gets one message whatever its size. One that is larger than its window takes memory of what there is for its client;
-//! where there is none, it is thrown away as it comes, and read again once there is some. The consumer holds it meanwhile, and gets
-//! nothing else: for its leader it is on its way. A leader that is told anew what is under way forgets what it has sent since it
-//! asked, and may send a window more: that waits here.
+//! A consumer gets one message whatever its size. A message that is larger than the window takes memory from the
+//! client's budget. If there is none, the message is dropped on arrival and read again once there is. Meanwhile the
+//! consumer holds it and gets nothing else, and the leader counts it as in flight. In a resync, the leader forgets what
+//! it has sent since it asked for the report, and may send one more window. Those messages wait here.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use tokio::sync::oneshot;
 
 use super::{Consumers, Entry, State, apart};
 
-/// What a consumer is to get later.
+/// The deferred message that a consumer waits for.
 #[derive(Debug)]
 pub(super) struct Awaited {
     pub(super) holding: Unsettled,
-    /// Dropped with it: whoever brings the message hears of that.
+    /// Dropping this notifies the task that fetches the message.
     _told: oneshot::Sender<()>,
 }
 
@@ -28,14 +28,14 @@ pub(crate) struct Late {
     pub(crate) consumer: u64,
     pub(crate) holding: Unsettled,
     pub(crate) bytes: u64,
-    /// There is nothing in it yet.
+    /// The reservation for the message, still empty.
     pub(crate) memory: Share,
     /// Ready when nobody waits for the message any more.
     pub(crate) gone: oneshot::Receiver<()>,
 }
 
 impl Entry {
-    /// The memory of a message of so many bytes, where it needs any beside the window's. An error where there is none.
+    /// Reserves memory for a message of size `bytes`, if it exceeds the window. Fails if there is not enough.
     pub(super) fn memory_for(&self, bytes: u64) -> Result<Option<Arc<Share>>, Share> {
         if bytes <= self.attachment.window.bytes {
             return Ok(None);
@@ -44,7 +44,7 @@ impl Entry {
         if memory.try_take(bytes) { Ok(Some(Arc::new(memory))) } else { Err(memory) }
     }
 
-    /// The consumer gets a message later.
+    /// Defers the delivery of a message.
     pub(super) fn put_off(&mut self, consumer: u64, holding: Unsettled, bytes: u64, memory: Share) -> Late {
         let (told, gone) = oneshot::channel();
         self.late = Some(Awaited { holding, _told: told });
@@ -53,12 +53,12 @@ impl Entry {
 }
 
 impl State {
-    /// A consumer is gone, and its client cannot settle what it never got. Returns what is to be returned: what was put off, and
-    /// what came behind it.
+    /// Returns the messages to requeue for a consumer that is gone: the deferred one and those behind it. Its client
+    /// never received them, so it cannot settle them.
     pub(super) fn never_got(&mut self, consumer: u64, queue: QueueId, put_off: Unsettled) -> Vec<Unsettled> {
         let behind = self.behind.remove(&consumer).unwrap_or_default();
         let all = std::iter::once(put_off).chain(behind.into_iter().map(|(held, _)| held));
-        // It may have come again meanwhile, as its leader took it for lost.
+        // The leader may have considered a message lost and redelivered it meanwhile.
         let own: Vec<u64> =
             all.filter(|held| self.holds.is_with(consumer, queue, *held)).map(|held| held.message).collect();
         self.holds.settling(queue, &own, Settlement::Requeue)
@@ -66,11 +66,11 @@ impl State {
 }
 
 impl Consumers {
-    /// A message that was put off was read again, where it was found. What came behind it follows.
+    /// Delivers a deferred message, if reading it again has found it, and then the messages behind it.
     ///
     /// # Errors
     ///
-    /// It does not go to its consumer, which may have others then. Returns what is to be returned.
+    /// The message is not delivered to its consumer, which may then get others. The error has the messages to requeue.
     pub(crate) fn deliver_late(
         &self,
         consumer: u64,
@@ -83,14 +83,14 @@ impl Consumers {
         let mut state = self.state();
         let State { consumers, holds, behind, .. } = &mut *state;
         let Some(entry) = consumers.get_mut(&consumer) else {
-            // One that its leader ended has returned nothing.
+            // A consumer that its leader cancelled has requeued nothing yet.
             let back = state.never_got(consumer, queue, holding);
             return if back.is_empty() { Ok(()) } else { Err(back) };
         };
         entry.late = None;
         let (from, mut deliveries) = ((entry.shard, queue), Vec::new());
         let came = match message.and_then(|(_, bytes)| delivery(from, holding, bytes, Some(Arc::new(memory)))) {
-            // It has come again meanwhile, as its leader took it for lost.
+            // The leader considered the message lost and has redelivered it meanwhile.
             _ if !holds.is_with(consumer, queue, holding) => Err(Vec::new()),
             None => Err(holds.settling(queue, &[holding.message], Settlement::Requeue)),
             Some(first) => {
@@ -99,7 +99,8 @@ impl Consumers {
             }
         };
         for (held, bytes) in behind.remove(&consumer).unwrap_or_default() {
-            // Only now, or the first one could wait for this memory. It goes without, too: it is here already.
+            // Reserved only now, or the deferred message could wait for this memory. This one is delivered even without
+            // a reservation, as it is in memory already.
             let memory = entry.memory_for(bytes.len() as u64).unwrap_or_default();
             match delivery(from, held, bytes, memory).filter(|_| holds.is_with(consumer, queue, held)) {
                 Some(next) => deliveries.push(next),
@@ -111,7 +112,7 @@ impl Consumers {
     }
 }
 
-/// A message, as its consumer gets it; nothing where it cannot be read.
+/// Decodes a message into a delivery. Returns `None` if it is malformed.
 pub(super) fn delivery(
     (shard, queue): (u32, QueueId),
     holding: Unsettled,

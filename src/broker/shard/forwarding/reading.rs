@@ -12,7 +12,7 @@ const ENTRIES_A_TURN: usize = 256;
 const TURNS: usize = 32;
 
 impl Forwarder {
-    /// Supplies a batch with its messages. Returns none where the disk has failed, which ends the node.
+    /// Supplies a batch with its messages. Returns `None` if the disk has failed, which stops the node.
     pub(super) async fn read<K>(&self, batch: &mut Batch<K>) -> Option<()> {
         for _ in 0..TURNS {
             let entries: Vec<u64> = batch.wanted().take(ENTRIES_A_TURN).collect();
@@ -26,7 +26,7 @@ impl Forwarder {
         Some(())
     }
 
-    /// Returns some of the first of these entries: those that are cached, or else what one turn of the reader gets.
+    /// Returns a prefix of `entries`: those that are cached, or else what one turn of the reader gets.
     async fn first_of(&self, entries: Vec<u64>) -> Option<Vec<(u64, Option<Bytes>)>> {
         let group = self.replica.group.clone();
         let cached: Vec<_> = {
@@ -45,7 +45,7 @@ impl Forwarder {
         Some(OpenedEntry::new(bytes, &left_out))
     }
 
-    /// It also happens where a command of an earlier leader has freed the messages since they were listed.
+    /// This also happens if a command of an earlier leader has freed the messages since they were listed.
     pub(super) fn warn_of_unreadable(&self) {
         if self.node.forwarding.may_warn(Warning::Unreadable) {
             tracing::warn!(

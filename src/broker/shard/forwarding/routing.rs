@@ -13,13 +13,13 @@ use tokio::{
 use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
 use crate::metadata::finish_walk;
 
-/// Listed messages at which no further queue is taken into a round.
+/// A round takes no further queue once it has listed this many messages.
 const MESSAGES_AT_ONCE: usize = 4096;
 /// A batch ends once its matches have taken this long, as other queues wait for it. The turns of other tasks in between do not
 /// count: a busy node needs full batches most.
 const LONGEST_BATCH: Duration = Duration::from_millis(200);
-/// After a job that has found so many messages and left none behind, the next one lingers for a larger batch. Each batch costs three
-/// commits, however small it is. A single dead letter never waits.
+/// After a job that has found this many messages and left none behind, the next one lingers for a larger batch. Each
+/// batch costs three commits, however small it is. A single dead letter never waits.
 const BUSY_FROM: usize = 32;
 /// The time from the start of such a job to the start of the next.
 const LINGER: Duration = Duration::from_millis(20);
@@ -55,7 +55,7 @@ impl Forwarder {
         has_progressed
     }
 
-    /// Takes some of the first queues, and returns what is due in them.
+    /// Takes some queues from the front of `origins`, and returns their due messages.
     fn list_due(&self, origins: &mut &[QueueId]) -> Vec<(QueueId, Batch<Due>)> {
         let (mut batches, mut messages, wall) = (Vec::new(), 0, self.time_of_day());
         while batches.len() < QUEUES_AT_ONCE
@@ -100,7 +100,7 @@ impl Forwarder {
         (!is_wasted).then_some(routes)
     }
 
-    /// Returns where a message goes; none where that cannot be found out now.
+    /// Returns a message's targets, or `None` if they cannot be determined now.
     async fn targets_of(
         &self,
         origin: QueueId,
@@ -158,7 +158,7 @@ impl Forwarder {
         );
     }
 
-    /// The flaw of a simulation: now and then a message goes to its queues once more, past their guards.
+    /// A simulated flaw: now and then a message goes to its queues once more, bypassing their guards.
     #[cfg(feature = "simulation")]
     fn route_twice(&self, message: &Message, targets: &[Target]) {
         if ferrymq_replication::simulation::Flaw::RouteTwice.strikes(10) {

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::{Forwarder, QUEUES_AT_ONCE, shared::Warning};
 use crate::{metadata::QueueLocation, shard::replica::latest_stamp};
 
-/// While a disk is short of space, a batch has at most one of so many parts of a segment of the journal.
+/// While a disk is short of space, a batch is limited to the journal's segment size divided by this.
 const PARTS_OF_A_SEGMENT: u64 = 32;
 
 impl Forwarder {
@@ -25,7 +25,7 @@ impl Forwarder {
                 }
             }
             for (flow, results) in sent {
-                // Where the shard was replaced, the next job finds its successor.
+                // If the shard was replaced, the next job finds its successor.
                 let Ok(results) = results.await else { continue };
                 receipts.extend(results.iter().find_map(|result| match result {
                     CommandResult::Forwarded(receipt) if receipt.flow == flow => Some(receipt.clone()),
@@ -37,7 +37,7 @@ impl Forwarder {
         has_progressed
     }
 
-    /// Ends one batch of each of these flows, where its queue is deleted. Returns whether any receipt was recorded.
+    /// Ends one batch of each flow whose queue is deleted. Returns whether any receipt was recorded.
     pub(super) async fn end_flows_to_deleted(&self, flows: &[Flow]) -> bool {
         // An earlier leader may have known queues that this node has not heard of yet.
         if self.node.catalogue.catch_up().await.is_err() {
@@ -65,7 +65,7 @@ impl Forwarder {
         awaited.map(|(flow, _)| *flow).collect()
     }
 
-    /// Puts the front of a flow into the target's outbox, and returns what gets the results.
+    /// Puts the front of a flow into the target's outbox, and returns the receiver for the results.
     async fn ship(
         &self,
         target: u32,
@@ -76,7 +76,8 @@ impl Forwarder {
         if spares_disks {
             node.forwarding.pace().await;
         }
-        // Not looked at again behind the permit: publishers would always be quicker. So each source may add one batch.
+        // Not checked again after getting the permit, as publishers would always be quicker. So each source may add one
+        // batch.
         node.shards.outbox(target).until_room().await;
         let _permit = node.forwarding.batches.acquire().await.ok()?;
         let mut batch = self.pending(flow)?;

@@ -20,7 +20,7 @@ const PACE: Duration = Duration::from_millis(250);
 /// The time between two warnings of one kind.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// What the log says of outbound messages.
+/// The kinds of warnings about outbound messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Warning {
     Unroutable,

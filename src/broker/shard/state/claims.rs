@@ -1,5 +1,5 @@
-//! What nodes tell a leader of what their consumers hold: it is told by each that is within reach when it begins to lead, and
-//! again by one whose connection broke.
+//! The leader's side of a resync, in which nodes report what their consumers hold. Every reachable node reports to a
+//! new leader, and a node reports again after its connection broke.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -12,20 +12,20 @@ use crate::{
     shard::{action::Action, doubt::missing, leader_state::LeaderState},
 };
 
-/// How many times [`ShardState::stop_waiting`] spares a node that has begun to tell, after it was heard last.
+/// How many times [`ShardState::stop_waiting`] keeps waiting for a node after the latest part of its report.
 const WAITS_FOR_MORE: u32 = 10;
 
 impl ShardState {
-    /// These nodes are out of reach as this replica begins to lead. No message waits for them, but they may have consumers until
-    /// they tell or are gone.
+    /// Records the nodes that are unreachable as this replica begins to lead. Deliveries do not wait for them, but they
+    /// may have consumers until they resync or are gone.
     pub(crate) fn not_heard(&mut self, nodes: BTreeSet<NodeId>) {
         if let Some(lead) = &mut self.lead {
             lead.unheard.extend(nodes.into_iter().map(|node| (node, false)));
         }
     }
 
-    /// Those are given up who have told nothing yet; who has begun to is waited for as long as more comes. Returns what is lost, or
-    /// `None` where this is to be called again after a while.
+    /// Gives up the nodes that have reported nothing yet. A node that has begun is awaited as long as more arrives.
+    /// Returns the lost messages, or `None` if this must be called again after a while.
     pub(crate) fn stop_waiting(&mut self, term: u64) -> Option<Vec<Lost>> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term && !lead.awaited.is_empty()) else {
             return Some(Vec::new());
@@ -46,14 +46,15 @@ impl ShardState {
         Some(self.dispatch_all())
     }
 
-    /// A node is to tell anew what its consumers hold, in this epoch.
+    /// Starts a resync of `node` in `epoch`.
     pub(crate) fn doubt(&mut self, node: NodeId, epoch: u64) {
         if let Some(lead) = &mut self.lead {
             lead.doubt(node, epoch);
         }
     }
 
-    /// A node tells some of what its consumers hold, or that it is about to. [`ShardState::claim`] has the rest.
+    /// Handles a part of a node's resync report, or the notice that one is coming. [`ShardState::claim`] handles the
+    /// rest.
     pub(crate) fn claim_some(&mut self, node: NodeId, term: u64, held: Vec<HeldBy>) {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) else { return };
         tracing::trace!(shard = self.shard, node, term, ?held, "is told some");
@@ -72,7 +73,7 @@ impl ShardState {
         }
     }
 
-    /// A node has told what its consumers hold. Returns what is lost: what it was taken to hold, and does not.
+    /// Completes a node's resync. Returns the lost messages: those that it was believed to hold but does not.
     pub(crate) fn claim(&mut self, node: NodeId, term: u64, mut claims: Claims) -> Vec<Lost> {
         self.claim_some(node, term, std::mem::take(&mut claims.held));
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) else { return Vec::new() };
@@ -80,10 +81,11 @@ impl ShardState {
         let is_settled = lead.doubts.get(&node).is_some_and(|doubt| doubt.is_settled_by(&claims));
         let doubt = if is_settled { lead.doubts.remove(&node) } else { None };
         let attaching: HashSet<u64> = claims.attaching.iter().copied().collect();
-        // First, as one of these may have had a queue for itself that another one has now.
+        // Detach first, as one of these may have been the exclusive consumer of a queue that another has now.
         for (queue, key) in doubt.into_iter().flat_map(|doubt| doubt.gone(&claims)) {
             let was_attached = lead.dispatchers.get_mut(&queue).is_some_and(|dispatcher| dispatcher.detach(key));
-            // One that has not heard that it was attached asks again: its queue has as much time as for one that is cut off.
+            // A consumer that has not learnt that it was attached retries. Its queue gets the same grace period as for
+            // a partitioned one.
             if was_attached && !attaching.contains(&key.consumer) {
                 lead.left.insert(queue);
             }
@@ -95,7 +97,8 @@ impl ShardState {
             let under_way = InFlight::of(under_way.get(&attachment.consumer).copied().unwrap_or_default());
             let attached = find(&self.machine, attachment.queue)
                 .is_some_and(|(id, _)| lead.attach(id, consumer_of(node, &attachment), under_way));
-            // Its queue is gone, or another one has it for itself: its client is told, and does not wait for nothing.
+            // Its queue is gone or has another, exclusive consumer. Cancel it, so that its client does not wait in
+            // vain.
             if !attached {
                 (self.act)(Action::Cancel { to: ConsumerKey { node, consumer: attachment.consumer } });
             }
@@ -119,8 +122,8 @@ impl ShardState {
     }
 }
 
-/// What is held and by which consumer, by queue and in the order of the messages: else each can cost the read of a page. Consumers
-/// take turns at a queue, and an earlier version tells in any order.
+/// Groups unsettled messages and their consumers by queue, sorted by message: otherwise each can cost a page read.
+/// Consumers take turns at a queue, and an earlier version reports in any order.
 fn in_order(held: Vec<HeldBy>) -> BTreeMap<u64, Vec<(u64, Claimed)>> {
     let mut queues: BTreeMap<u64, Vec<(u64, Claimed)>> = BTreeMap::new();
     for (queue, consumer, held) in held {

@@ -11,15 +11,16 @@ pub(crate) enum Taken {
     Nothing,
     /// A message, with its content.
     Message(GetReply),
-    /// A message, whose content is to be read from here.
+    /// A message whose content must be read from this location.
     Elsewhere(GetReply, Location),
 }
 
 impl ShardState {
-    /// Takes a message for a get; `None` where this replica does not lead, or has paused. A get that asks again is given what it took.
+    /// Takes a message for a get. Returns `None` if this replica does not lead or is paused. A retried get receives the
+    /// message that it took before.
     ///
-    /// `None` also where it was meant for the leader of an earlier term; 0 is for any. Another leader may have answered it
-    /// meanwhile, and nobody would give back what it took here.
+    /// Also returns `None` if `meant_for` is an earlier term; 0 means any term. Another leader may have answered the
+    /// get meanwhile, and nobody would requeue what it took here.
     pub(crate) fn get(&mut self, key: ConsumerKey, queue: u64, again: bool, meant_for: u64) -> Option<Taken> {
         let lead = self.lead.as_mut().filter(|lead| meant_for == 0 || meant_for >= lead.term)?;
         if !lead.awaited.is_empty() || lead.is_paused {
@@ -27,7 +28,7 @@ impl ShardState {
         }
         let Some((id, queue)) = find(&self.machine, queue) else { return Some(Taken::Nothing) };
         if queue.has_rules() {
-            // It may have expired: a get that is answered must keep it.
+            // The queue may have expired, but a get that is answered must keep it alive.
             if lead.is_closing(id) {
                 return None;
             }
@@ -56,7 +57,7 @@ impl ShardState {
         })
     }
 
-    /// A get was given up: gives what it took, where that is not on its way back already.
+    /// Returns the message that an abandoned get took, unless it is being requeued already.
     pub(crate) fn given_up(&mut self, get: ConsumerKey, queue: u64) -> Option<Lost> {
         let lead = self.lead.as_mut()?;
         let queue = QueueId::new(queue)?;

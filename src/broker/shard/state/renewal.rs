@@ -1,4 +1,4 @@
-//! What a leader says of a queue that is to go with its last consumer, and is declared again.
+//! The leader decides whether to renew a redeclared auto-delete queue.
 
 use ferrymq_queue::{Dispatcher, QueueId};
 use ferrymq_replication::NodeId;
@@ -8,16 +8,16 @@ use super::ShardState;
 /// Whether a queue is to be renewed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
-    /// It has a consumer, or has had none.
+    /// The queue has a consumer, or has never had one.
     Needless,
-    /// Nobody begins to consume it until the command for this term was applied.
+    /// No consumer can attach until the renewal command for `term` is applied.
     Begun { term: u64 },
 }
 
 impl ShardState {
-    /// A queue is declared again. Consumers of nodes that are out of reach count as lost: their clients may be back elsewhere
-    /// before they are given up. `None` where this replica does not lead, has paused, or does not know yet who consumes, and
-    /// where its deletion or another renewal has begun.
+    /// Handles the redeclaration of a queue. Consumers of unreachable nodes count as lost: their clients may reconnect
+    /// elsewhere before they are given up. Returns `None` if this replica does not lead, is paused or does not know the
+    /// consumers yet, or if a deletion or another renewal has begun.
     pub(crate) fn renew(&mut self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> Option<Renewal> {
         let lead = self.lead.as_mut().filter(|lead| lead.awaited.is_empty() && !lead.is_paused)?;
         if lead.is_closing(queue) {
@@ -27,13 +27,13 @@ impl ShardState {
         if is_used || !self.machine.is_passing(queue) {
             return Some(Renewal::Needless);
         }
-        // Where it waits for a consumer that is cut off, this may be the client of that one.
+        // If the queue waits for a partitioned consumer, the declaration may come from that consumer's client.
         lead.left.remove(&queue);
         lead.close(queue);
         Some(Renewal::Begun { term: lead.term })
     }
 
-    /// Whether this leader deletes a queue unless a consumer comes, also where it has not seen the last one leave.
+    /// Whether this leader will delete a queue unless a consumer attaches, even if it has not seen the last one leave.
     pub(crate) fn is_to_go(&self, queue: QueueId) -> bool {
         self.lead.as_ref().is_some_and(|lead| lead.is_to_go(queue, &self.machine))
     }
@@ -44,19 +44,19 @@ impl ShardState {
         dispatcher.is_some_and(|dispatcher| is_consumed(dispatcher, &reaches))
     }
 
-    /// Whether a queue has a consumer within reach and is noted to go with its last one, and no renewal is about to undo that.
+    /// Whether a queue has a reachable consumer and is marked for auto-deletion, and no renewal is about to undo that.
     pub(crate) fn is_noted(&self, queue: QueueId, reaches: impl Fn(NodeId) -> bool) -> bool {
         let is_open = self.lead.as_ref().is_some_and(|lead| !lead.is_closing(queue));
         is_open && self.machine.is_passing(queue) && self.has_consumer(queue, reaches)
     }
 
-    /// Queues that have a consumer within reach, and are not noted to go with their last one.
+    /// Returns the queues that have a reachable consumer and are not marked for auto-deletion.
     pub(crate) fn consumed_and_staying(&self, reaches: impl Fn(NodeId) -> bool) -> Vec<QueueId> {
         let Some(lead) = &self.lead else { return Vec::new() };
         let staying = lead.dispatchers.iter().filter(|(queue, _)| !self.machine.is_passing(**queue));
         let consumed = staying.filter(|(_, dispatcher)| is_consumed(dispatcher, &reaches));
         let mut queues: Vec<QueueId> = consumed.map(|(queue, _)| *queue).collect();
-        // A simulation is to take the same course each time.
+        // Sorted to keep simulations deterministic.
         queues.sort_unstable();
         queues
     }

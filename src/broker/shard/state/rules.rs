@@ -18,7 +18,7 @@ impl ShardState {
         Self { time, ..self }
     }
 
-    /// Returns what this replica keeps of rules, where it leads in this term.
+    /// Returns the leader's state for rules, if this replica leads in `term`.
     pub(in crate::shard) fn rules_in(&mut self, term: u64) -> Option<&mut Rules> {
         self.lead.as_mut().filter(|lead| lead.term == term).map(|lead| &mut lead.rules)
     }
